@@ -54,7 +54,7 @@ impl DeployableRoot {
         progress: &mut dyn Progress,
     ) -> Result<DeployableRoot> {
         let wanted =
-            root::wanted(cluster, base)?.into_iter().find(|root| root.name == service.name);
+            root::requests(cluster, base)?.into_iter().find(|root| root.name == service.name);
         let wanted = wanted
             .ok_or_else(|| Error::new(format!("{} has no root file system", service.name)))?;
         let repository = Repository::new(&Cache::user()?, cluster.image.suite, lock);

@@ -214,7 +214,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         }),
         nodes: nodes.collect(),
         files,
-        roots: root::wanted(&cluster, base)?,
+        roots: root::requests(&cluster, base)?,
         notifies: !cluster.monitoring.is_empty(),
         orders_certificates: cluster.acme.is_some(),
         filters: cluster.filter.is_some(),

@@ -99,10 +99,10 @@ pub struct BuiltRoot {
 }
 
 /// The services of a cluster that have a root. `base` is the cluster file's directory.
-pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<RootRequest>> {
+pub fn requests(cluster: &Cluster, base: &Path) -> Result<Vec<RootRequest>> {
     let mut all = Vec::new();
     for service in &cluster.services {
-        let Some(wanted) = wanted_without_files(cluster, service, base) else { continue };
+        let Some(wanted) = request_without_files(cluster, service, base) else { continue };
         let directory = service.files.as_ref().filter(|_| wanted.root.layout.places.is_empty());
         let files = place_files(
             served::files(cluster, service, base)?.unwrap_or_default(),
@@ -115,8 +115,8 @@ pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<RootRequest>> {
     Ok(all)
 }
 
-/// One of them, without its `files`. `None` if it has no root.
-fn wanted_without_files(cluster: &Cluster, service: &Service, base: &Path) -> Option<RootRequest> {
+/// The request for one service's root, with `files` left empty. `None` if the service has no root.
+fn request_without_files(cluster: &Cluster, service: &Service, base: &Path) -> Option<RootRequest> {
     let at = cluster.services.iter().position(|other| other.name == service.name)?;
     let mut generated: Vec<_> = served::resolver(cluster).into_iter().collect();
     if service.proxies_of.is_some() {

@@ -110,7 +110,7 @@ fn service(dir: &Path) -> root::RootRequest {
     let cluster = cluster.unwrap_or_else(|items| panic!("{}", items[0]));
 
     write(&dir.join("run"), b"static").expect("program");
-    root::wanted(&cluster, dir).expect("a root").remove(0)
+    root::requests(&cluster, dir).expect("a root").remove(0)
 }
 
 #[test]

@@ -21,8 +21,11 @@ pub(super) fn boot_sector(code: &[u8], core: u64) -> Vec<u8> {
     sector
 }
 
-/// GRUB's next part, with its own place in it. One copy serves disk and CD.
-pub(super) fn patched_core(image: &[u8], at: u64) -> Result<Vec<u8>> {
+/// GRUB's core image, patched with its own position: `offset` bytes from the start of the medium.
+/// The same copy boots from a disk and from a CD.
+pub(super) fn patched_core(image: &[u8], offset: u64) -> Result<Vec<u8>> {
+    /// Where the image has the number of the first sector that it loads.
+    const FIRST_SECTOR_AT: usize = 2548;
     let mut image = image.to_vec();
     let length = u32::try_from(image.len()).ok();
     let length = length
@@ -34,13 +37,13 @@ pub(super) fn patched_core(image: &[u8], at: u64) -> Result<Vec<u8>> {
     let (words, _) = image[64..].as_chunks::<4>();
     let words = words.iter().map(|word| u32::from_le_bytes(*word));
     let sum = words.fold(0_u32, u32::wrapping_add);
-    let table = [block_number(VOLUME_START), block_number(at), length, sum];
+    let table = [block_number(VOLUME_START), block_number(offset), length, sum];
     for (n, word) in table.into_iter().enumerate() {
         image[8 + 4 * n..12 + 4 * n].copy_from_slice(&word.to_le_bytes());
     }
     // The code for disks is followed by the rest, which it reads in sectors of 512 bytes.
-    let rest = at / 512 + CD_CODE + 1;
-    image[2548..2556].copy_from_slice(&rest.to_le_bytes());
+    let rest = offset / 512 + CD_CODE + 1;
+    image[FIRST_SECTOR_AT..FIRST_SECTOR_AT + 8].copy_from_slice(&rest.to_le_bytes());
     Ok(image)
 }
 

@@ -165,7 +165,7 @@ mod tests {
         let run = serde_json::from_value(run).unwrap();
         let mut image = Container { tree, start: ImageStartSettings::default(), source, run };
         let notes =
-            image.adapt_to(&super::super::wanted(&cluster, Path::new("")).unwrap()[0]).unwrap();
+            image.adapt_to(&super::super::requests(&cluster, Path::new("")).unwrap()[0]).unwrap();
         (notes, image.start.identity.map(|identity| identity.user))
     }
 

@@ -18,7 +18,7 @@ use crate::source::Source;
 /// Checks these parts of a service's root, without building it. `base` is the cluster file's
 /// directory. Returns warnings.
 pub fn check(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<String>> {
-    let Some(wanted) = super::wanted_without_files(cluster, service, base) else {
+    let Some(wanted) = super::request_without_files(cluster, service, base) else {
         return Ok(Vec::new());
     };
     let root = &wanted.root;

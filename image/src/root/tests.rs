@@ -54,7 +54,7 @@ fn service(settings: &str, base: &Path) -> RootRequest {
         .replace("recipe = \"mariadb-volume\"", &format!("program = \"run\"\n{settings}"));
     let cluster = Cluster::parse("a.toml", &text, &kodo_config::no_files)
         .unwrap_or_else(|items| panic!("{}", items[0]));
-    super::wanted(&cluster, base).expect("its files").remove(0)
+    super::requests(&cluster, base).expect("its files").remove(0)
 }
 
 fn text(tree: &Tree, path: &str) -> String {

@@ -115,7 +115,7 @@ fn add_replication_addresses(draft: &mut Draft, resource: &Resource) {
             draft.note_guessed(
                 &resource.place,
                 &what,
-                &format!("it is taken for the node {only}, whose name begins with it"),
+                &format!("assumed to be the node {only}, whose name begins with this host name"),
             );
             node = Some(only.clone());
         }

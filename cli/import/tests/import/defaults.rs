@@ -71,7 +71,7 @@ fn drbd_may_know_the_nodes_by_shorter_names() {
         &tables(&text_of(&files), "node").concat(),
         &["role=crossover", "10.5.0.1/", "10.5.0.2/"],
     );
-    assert_contains(&notes_of(&files).concat(), &["it is taken for the node left-hb"]);
+    assert_contains(&notes_of(&files).concat(), &["assumed to be the node left-hb"]);
 }
 
 #[test]

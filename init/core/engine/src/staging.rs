@@ -113,7 +113,10 @@ pub(crate) type OldGroupIds = Vec<Option<GroupId>, { limits::GROUPS }>;
 ///
 /// # Errors
 /// The reason why the cluster cannot change.
-pub fn parting(old: &Config, new: &Config) -> Result<impl Iterator<Item = GroupId>, StagingError> {
+pub fn groups_to_stop(
+    old: &Config,
+    new: &Config,
+) -> Result<impl Iterator<Item = GroupId>, StagingError> {
     let must_stop = compare(old, new)?;
     let groups = old.group_ids();
     Ok(groups.filter(move |group| must_stop.contains(*group)))

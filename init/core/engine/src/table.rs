@@ -61,9 +61,8 @@ pub enum TableError {
 }
 
 impl Codec {
-    /// Encodes a table. Registers that do not fit are left out, but [`limits::STATE`] holds a full
-    /// table.
-    pub(crate) fn seal_table(
+    /// Encodes and signs a table. [`limits::STATE`] has room for a full one.
+    pub(crate) fn encode_table(
         &self,
         serial: u64,
         registers: impl Iterator<Item = CommandRegister>,
@@ -90,7 +89,7 @@ impl Codec {
     ///
     /// # Errors
     /// The reason why they are not a table of this cluster.
-    pub fn open_table(&self, bytes: &[u8]) -> Result<StoredTable, TableError> {
+    pub fn decode_table(&self, bytes: &[u8]) -> Result<StoredTable, TableError> {
         if bytes.iter().all(|byte| *byte == 0) {
             return Err(TableError::Blank);
         }

@@ -504,7 +504,7 @@ impl<W: Write> TextWriter<'_, W> {
                     "{} (fatal {})",
                     match fatal {
                         ResetReason::StopFailed => "could not be stopped in time",
-                        ResetReason::ReleaseOverdue => "the release was not confirmed in time",
+                        ResetReason::ReleaseOverdue => "its resources were not released in time",
                         ResetReason::HelperLost => "a privileged helper was lost",
                         ResetReason::DiskLost => "its disk has failed, or was taken away",
                         ResetReason::VolumeFrozen =>

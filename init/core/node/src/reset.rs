@@ -65,7 +65,9 @@ impl fmt::Display for ResetCause {
 fn fatal_text(fatal: ResetReason) -> &'static str {
     match fatal {
         ResetReason::StopFailed => "a VIP, service or volume could not be stopped in time",
-        ResetReason::ReleaseOverdue => "the lease ended and the release was not confirmed in time",
+        ResetReason::ReleaseOverdue => {
+            "the lease ended, and its resources were not released in time"
+        }
         ResetReason::HelperLost => "a privileged helper died",
         ResetReason::DiskLost => "the disk of a volume in use failed, or was taken away",
         ResetReason::VolumeFrozen => {

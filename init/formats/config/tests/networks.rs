@@ -221,7 +221,7 @@ fn sixty_four_groups_need_network_paths() {
 }
 
 #[test]
-fn only_an_address_that_changes_its_vip_restarts_a_group() {
+fn group_restarts_only_when_an_address_moves_to_another_vip() {
     let a = VIP;
     let b = "\"10.1.0.81/16\"";
     let c = "\"10.1.0.82/16\"";
@@ -229,7 +229,7 @@ fn only_an_address_that_changes_its_vip_restarts_a_group() {
     let others = format!("[{b}, {c}]");
     let restarts = |old: &[&str], new: &[&str]| {
         let [old, new] = [old, new].map(|vips| accepted(&file(&[LAN], vips)));
-        let stops = !new.parting(&old).unwrap().is_empty();
+        let stops = !new.groups_to_stop(&old).unwrap().is_empty();
         let is_restart_listed =
             new.changes(&old).iter().any(|change| change.takes == ChangeCost::Restart);
         assert_eq!(is_restart_listed, stops, "{:?}", new.changes(&old));

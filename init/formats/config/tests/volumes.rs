@@ -121,7 +121,7 @@ fn volume_changes_need_new_images() {
         assert_eq!(listed_changes(DATA, &text), [format!("volume data: {expected}{images}")]);
         let [old, new] = [DATA, &text].map(accepted);
         assert_ne!(old.file_hash(), new.file_hash(), "{expected}");
-        assert!(new.parting(&old).unwrap_err().ends_with(images), "{expected}");
+        assert!(new.groups_to_stop(&old).unwrap_err().ends_with(images), "{expected}");
     }
     let two = DATA.to_owned() + MORE;
     let first = "volume data: new, ext4 on the partition shop-data, at /data (needs new images)";
@@ -129,7 +129,7 @@ fn volume_changes_need_new_images() {
     let (before, rest) = bare.split_once("[[volume]]").unwrap();
     let bare = before.to_owned() + rest.split_once("\n\n").unwrap().1;
     assert!(listed_changes(&bare, DATA).contains(&first.to_owned()));
-    let refused = accepted(DATA).parting(&accepted(&bare)).unwrap_err();
+    let refused = accepted(DATA).groups_to_stop(&accepted(&bare)).unwrap_err();
     assert_eq!(refused, first);
     let second = "volume logs: new, ext4 on the partition logs, at /logs (needs new images)";
     assert!(listed_changes(DATA, &two).contains(&second.to_owned()));

@@ -146,7 +146,7 @@ async fn log(
         return Err(Failure::new(
             ErrorCode::BadRequest,
             "from is not a number",
-            "GET /v1/log?from=0, then from the next that it answers with",
+            "start with GET /v1/log?from=0, then set `from` to the `next` of each answer",
         ));
     };
     match app.node.ask(Ask::Log { from }).await? {

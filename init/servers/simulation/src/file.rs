@@ -24,7 +24,7 @@ impl PredictedState {
     /// stays.
     pub fn apply(&mut self, old: &Cluster, new: &Cluster) -> Result<Vec<String>, String> {
         let next = super::config(new)?;
-        let (refused, stopped_groups) = match new.parting(old) {
+        let (refused, stopped_groups) = match new.groups_to_stop(old) {
             Ok(stopped_groups) => (None, stopped_groups),
             Err(why) => {
                 let why = format!("`kodo apply` would refuse it: {why}; with new images:");

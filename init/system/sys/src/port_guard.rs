@@ -13,7 +13,7 @@ use std::os::unix::fs::MetadataExt as _;
 
 use serde::{Deserialize, Serialize};
 
-use self::program::{Entry, List};
+use self::program::{List, MapKey};
 use crate::{Result, bpf};
 
 /// The capacity of the BPF map, which is more than the largest cluster file needs.
@@ -59,26 +59,26 @@ pub struct Grant {
 #[derive(Debug)]
 pub struct Guard {
     map: OwnedFd,
-    entries: BTreeSet<Entry>,
+    entries: BTreeSet<MapKey>,
     _links: Vec<OwnedFd>,
 }
 
 impl Grant {
-    fn entries(&self, cgroup: &File) -> Result<Vec<Entry>> {
+    fn entries(&self, cgroup: &File) -> Result<Vec<MapKey>> {
         let id = cgroup.metadata()?.ino();
         let private =
-            self.private.iter().map(|port| Entry::new(id, List::Private, Some(*port), None));
+            self.private.iter().map(|port| MapKey::new(id, List::Private, Some(*port), None));
         Ok(self.uses.iter().map(|granted| granted.entry(id)).chain(private).collect())
     }
 }
 
 impl PortUse {
-    fn entry(self, cgroup: u64) -> Entry {
+    fn entry(self, cgroup: u64) -> MapKey {
         match self {
             PortUse::Bind(port, address) => {
-                Entry::new(cgroup, List::Bind, Some(port), address.map(|address| (address, 128)))
+                MapKey::new(cgroup, List::Bind, Some(port), address.map(|address| (address, 128)))
             }
-            PortUse::Reach(port) => Entry::new(cgroup, List::Reach, Some(port), None),
+            PortUse::Reach(port) => MapKey::new(cgroup, List::Reach, Some(port), None),
         }
     }
 }
@@ -88,7 +88,7 @@ impl Guard {
     pub fn attach(cgroup: &File) -> Result<Guard> {
         let map = bpf::create_map(bpf::Map {
             kind: bpf::LPM_TRIE,
-            key: Entry::BYTES,
+            key: MapKey::BYTES,
             value: 1,
             entries: ENTRIES,
             flags: bpf::NO_PREALLOC,
@@ -104,12 +104,12 @@ impl Guard {
         for (cgroup, grant) in grants {
             wanted.extend(grant.entries(cgroup)?);
         }
-        wanted.extend(restrictions.uses.iter().map(|refused| refused.entry(Entry::EVERYONE)));
+        wanted.extend(restrictions.uses.iter().map(|refused| refused.entry(MapKey::EVERYONE)));
         wanted.extend(
             restrictions
                 .networks
                 .iter()
-                .map(|network| Entry::new(Entry::EVERYONE, List::Networks, None, Some(*network))),
+                .map(|network| MapKey::new(MapKey::EVERYONE, List::Networks, None, Some(*network))),
         );
         self.insert(&wanted)?;
         for stale in &self.entries - &wanted.into_iter().collect::<BTreeSet<_>>() {
@@ -124,7 +124,7 @@ impl Guard {
         self.insert(&grant.entries(cgroup)?)
     }
 
-    fn insert(&mut self, entries: &[Entry]) -> Result<()> {
+    fn insert(&mut self, entries: &[MapKey]) -> Result<()> {
         for entry in entries {
             if !self.entries.contains(entry) {
                 bpf::update(self.map.as_fd(), &entry.0, &[0])?;

@@ -26,9 +26,9 @@ fn config() -> Config {
 fn run(bytes: &[u8]) {
     let config = config();
     let codec = Codec::new(&config);
-    assert!(codec.open_table(bytes).is_err(), "nobody guesses a MAC");
+    assert!(codec.decode_table(bytes).is_err(), "nobody guesses a MAC");
     let signed = sign_table(&config, bytes);
-    let table = codec.open_table(&signed);
+    let table = codec.decode_table(&signed);
     assert_ne!(table, Err(TableError::Torn), "the MAC is valid");
     if table.as_ref().is_ok_and(|table| table.serial + 1 == COUNT_LIMIT) {
         // After a write per millisecond for a century, the serial number has reached its limit, and
@@ -37,7 +37,7 @@ fn run(bytes: &[u8]) {
     }
     // A node accepts any contents of a disk, and writes a newer table beside them.
     let written = table_written_after(&config, &signed);
-    let again = codec.open_table(&written).expect("our own");
+    let again = codec.decode_table(&written).expect("our own");
     if let Ok(table) = table {
         assert_eq!(again.serial, table.serial + 1);
         assert!(again.registers.len() <= table.registers.len());
@@ -104,7 +104,7 @@ mod tests {
     fn example_has_every_kind_of_register() {
         let config = config();
         let bodies = body_examples();
-        let table = Codec::new(&config).open_table(&sign_table(&config, &bodies[1]));
+        let table = Codec::new(&config).decode_table(&sign_table(&config, &bodies[1]));
         assert_eq!(table.expect("a valid table").registers.len(), 6);
     }
 }

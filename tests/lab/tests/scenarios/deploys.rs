@@ -108,10 +108,10 @@ impl DeployFixture {
         version
     }
 
-    /// Waits until both nodes have the same update, and run it.
+    /// Waits until both nodes have finished deploying, and run the same versions.
     fn wait_settled(&self) {
         self.scenario.wait_settled();
-        self.scenario.wait_for("the same update on both nodes", SLOW, |_| {
+        self.scenario.wait_for("the same versions on both nodes", SLOW, |_| {
             let [one, other] = ["node1", "node2"].map(|node| {
                 let active = self.scenario.admin(node).status().ok()?["active"].take();
                 (active["applied"]["deploying"] == false).then(|| active["roots"].clone())

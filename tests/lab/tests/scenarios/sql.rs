@@ -142,7 +142,7 @@ impl Database {
             }
         });
         let client = self.client(TIMEOUT_SECONDS).args(inserts).stdout(Stdio::piped()).spawn();
-        let mut client = client.expect("timeout");
+        let mut client = client.expect("the client starts");
         let lines = BufReader::new(client.stdout.take().expect("a pipe")).lines();
         // After an error `mariadb` prints the statement.
         for number in lines.map_while(|line| line.ok()?.parse().ok()) {
@@ -163,13 +163,13 @@ impl Database {
         done.status.success().then(|| String::from_utf8_lossy(&done.stdout).into_owned())
     }
 
-    /// Lets many clients connect to PostgreSQL at once. Those that get a connection keep it until
-    /// each of the others was refused, and for some health checks more.
+    /// Uses up PostgreSQL's connections. Clients that get one hold it until all others are refused,
+    /// and then for as long as several health checks take.
     pub(crate) fn overload(self, scenario: &Scenario) {
         let connect = |_| {
             let mut client = self.client("600");
             client.args(["-cselect 1", "-f-"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-            client.spawn().expect("timeout")
+            client.spawn().expect("the client starts")
         };
         let mut crowd: Vec<_> = (0..CROWD).map(connect).collect();
         let is_served = |client: &mut Child| {

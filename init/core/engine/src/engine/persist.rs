@@ -110,7 +110,7 @@ impl Engine {
     pub fn handle_state(&mut self, now: Now, slots: [&[u8]; 2]) {
         self.begin_input(now);
         if self.partition.state != PartitionState::NotConfigured {
-            self.restore_from_slots(slots.map(|slot| self.codec.open_table(slot)));
+            self.restore_from_slots(slots.map(|slot| self.codec.decode_table(slot)));
         }
         self.finish_input(now);
     }
@@ -319,6 +319,6 @@ impl Engine {
     pub(super) fn encode_table(&self) -> Block {
         let volumes = self.partition.writing.map_or(self.partition.volumes, |write| write.volumes);
         let registers = self.registers.in_turn(0).chain(self.encode_stored(volumes));
-        self.codec.seal_table(self.partition.next_serial(), registers)
+        self.codec.encode_table(self.partition.next_serial(), registers)
     }
 }

@@ -20,7 +20,7 @@ fn register() -> CommandRegister {
 }
 
 fn sealed() -> Block {
-    codec().seal_table(7, [register(); 2].into_iter())
+    codec().encode_table(7, [register(); 2].into_iter())
 }
 
 #[test]
@@ -45,15 +45,15 @@ fn table_round_trip_with_padding_and_either_key() {
     let table = StoredTable { serial: 7, registers: [register(); 2].into_iter().collect() };
     let mut slot = sealed().to_vec();
     slot.resize(4096, 0);
-    assert_eq!(codec().open_table(&slot), Ok(table));
+    assert_eq!(codec().decode_table(&slot), Ok(table));
     let mut config = testing::config(0);
     config.keys = [Key([9; 32]), Key([7; 32])].into_iter().collect();
-    assert!(Codec::new(&config).open_table(&slot).is_ok());
+    assert!(Codec::new(&config).decode_table(&slot).is_ok());
     config.keys.pop();
-    assert_eq!(Codec::new(&config).open_table(&slot), Err(TableError::Torn), "no accepted key");
+    assert_eq!(Codec::new(&config).decode_table(&slot), Err(TableError::Torn), "no accepted key");
     config = testing::config(0);
     config.cluster_id += 1;
-    assert_eq!(Codec::new(&config).open_table(&slot), Err(TableError::NotOurs));
+    assert_eq!(Codec::new(&config).decode_table(&slot), Err(TableError::NotOurs));
 }
 
 #[test]
@@ -64,18 +64,18 @@ fn a_full_table_of_the_largest_values_fits() {
         stamp: RegisterVersion { epoch: COUNT_LIMIT - 1, counter: u32::MAX, node: NodeId(1) },
     };
     let all = core::iter::repeat_n(setting, limits::REGISTERS);
-    let block = codec().seal_table(COUNT_LIMIT - 1, all);
+    let block = codec().encode_table(COUNT_LIMIT - 1, all);
     let worst = HEADER + SERIAL + limits::REGISTERS * REGISTER + MAC;
     assert_eq!(block.len(), worst);
-    let table = codec().open_table(&block).expect("our own");
+    let table = codec().decode_table(&block).expect("our own");
     assert_eq!(table.registers.len(), limits::REGISTERS);
 }
 
 #[test]
 fn blank_disk_is_distinguished_from_foreign_data() {
-    assert_eq!(codec().open_table(&[0; 4096]), Err(TableError::Blank));
-    assert_eq!(codec().open_table(&[]), Err(TableError::Blank));
-    assert_eq!(codec().open_table(b"XFSB"), Err(TableError::Foreign));
+    assert_eq!(codec().decode_table(&[0; 4096]), Err(TableError::Blank));
+    assert_eq!(codec().decode_table(&[]), Err(TableError::Blank));
+    assert_eq!(codec().decode_table(b"XFSB"), Err(TableError::Foreign));
 }
 
 #[test]
@@ -95,15 +95,15 @@ fn authentic_values_out_of_range_are_refused() {
         ..register()
     };
     for wrong in [bad_node, bad_epoch] {
-        let block = codec().seal_table(7, [wrong].into_iter());
-        assert_eq!(codec().open_table(&block), Err(TableError::NotOurs));
+        let block = codec().encode_table(7, [wrong].into_iter());
+        assert_eq!(codec().decode_table(&block), Err(TableError::NotOurs));
     }
 }
 
 proptest! {
     #[test]
     fn any_bytes_are_an_error(bytes in prop::collection::vec(any::<u8>(), 0..5000)) {
-        prop_assert!(codec().open_table(&bytes).is_err());
+        prop_assert!(codec().decode_table(&bytes).is_err());
     }
 
     #[test]
@@ -114,6 +114,6 @@ proptest! {
         bytes[at] = byte;
         bytes.truncate(block.len() - cut);
         bytes.resize(4096, 0);
-        prop_assert!(bytes[..block.len()] == block[..] || codec().open_table(&bytes).is_err());
+        prop_assert!(bytes[..block.len()] == block[..] || codec().decode_table(&bytes).is_err());
     }
 }

@@ -83,7 +83,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Why the nodes would refuse this file.
-    pub fn parting(&self, old: &Cluster) -> Result<Vec<GroupId>, String> {
+    pub fn groups_to_stop(&self, old: &Cluster) -> Result<Vec<GroupId>, String> {
         if let Some(change) = needing_images(&self.changes(old)).next() {
             return Err(change.to_string());
         }
@@ -93,7 +93,7 @@ impl Cluster {
         let running = old.node(&first_node_name(old)).map_err(|error| error.to_string())?;
         let (next, _) = self.node_after(&first_node_name(self), &running)?;
         // The engine's own checks are the last guard: the reason was already given above.
-        let stopping = staging::parting(&running.engine, &next.engine);
+        let stopping = staging::groups_to_stop(&running.engine, &next.engine);
         Ok(stopping.map_err(|why| why.to_string())?.collect())
     }
 }

@@ -125,8 +125,9 @@ impl NextConfiguration<'_> {
     /// depend on the group's new definition, and so cannot be tried beforehand.
     fn stops_with_group(&self, id: ServiceId) -> bool {
         let old = &self.known.running.config;
-        let groups =
-            kodo_engine::staging::parting(&old.engine, &self.config.engine).into_iter().flatten();
+        let groups = kodo_engine::staging::groups_to_stop(&old.engine, &self.config.engine)
+            .into_iter()
+            .flatten();
         let mut members = groups.flat_map(|group| &old.engine.groups[group.index()].members);
         members.any(|member| old.resources[member.index()] == ResourceTarget::Service(id))
     }

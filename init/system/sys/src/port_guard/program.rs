@@ -21,12 +21,12 @@ pub(super) enum List {
 
 /// One key of the table.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Entry(pub(super) Vec<u8>);
+pub(super) struct MapKey(pub(super) Vec<u8>);
 
 /// Bits between the prefix length and the address.
 const HEAD: i32 = 96;
 
-impl Entry {
+impl MapKey {
     pub(super) const BYTES: u32 = 32;
     /// The cgroup id of an entry that applies to all cgroups.
     pub(super) const EVERYONE: u64 = 0;
@@ -37,7 +37,7 @@ impl Entry {
         list: List,
         port: Option<Port>,
         network: Option<(IpAddr, u8)>,
-    ) -> Entry {
+    ) -> MapKey {
         // `SOCK_STREAM` and `SOCK_DGRAM`.
         let (kind, port) = match port {
             None => (0, 0),
@@ -52,7 +52,7 @@ impl Entry {
             Some((IpAddr::V6(address), length)) => (address.octets(), length),
         };
         let bits = (HEAD + i32::from(length)).to_ne_bytes();
-        Entry(
+        MapKey(
             [&bits[..], &cgroup.to_ne_bytes(), &[list as u8, kind], &port.to_be_bytes(), &address]
                 .concat(),
         )
