@@ -187,8 +187,8 @@ scenario('hostile text stays text, and a viewer has no buttons', JSON.parse(host
 test('every kind of event has a text, and both languages have the same arguments', async () => {
   const read = (/** @type {string} */ path) => readFileSync(new URL(`../../init/${path}`, import.meta.url), 'utf8');
   /** @type {{WORDS: Record<string, string[]>}} */
-  const { WORDS } = await import(`data:text/javascript,${encodeURIComponent(read('admin/src/page/words.js'))}`);
-  const kinds = /pub enum EventKind \{([^}]+)\}/.exec(read('node/src/fact.rs'))?.[1]?.match(/(?<=^ {4})\w+(?=,$)/gm) ?? [];
+  const { WORDS } = await import(`data:text/javascript,${encodeURIComponent(read('servers/admin/src/page/words.js'))}`);
+  const kinds = /pub enum EventKind \{([^}]+)\}/.exec(read('core/node/src/fact.rs'))?.[1]?.match(/(?<=^ {4})\w+(?=,$)/gm) ?? [];
   assert.deepEqual(kinds.filter((kind) => !(`event${kind.replace(/[A-Z]/g, '-$&').toLowerCase()}` in WORDS)), ['Other', 'Unknown']);
   for (const [key, texts] of Object.entries(WORDS)) {
     const [en, ja] = texts.map((text) => text.match(/\{\d\}/g)?.sort());

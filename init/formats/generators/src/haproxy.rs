@@ -1,7 +1,7 @@
 //! Writes the HAProxy configuration of one group's proxies. It suits HAProxy 2.6 and later, and is
 //! the same on all nodes.
 //!
-//! Every text from the cluster file passes [`escape_word`] or [`escape_format`], or is a checked
+//! Every text from the cluster file passes `escape_word` or `escape_format`, or is a checked
 //! name.
 
 use core::fmt::Write as _;
