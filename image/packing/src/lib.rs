@@ -17,7 +17,7 @@ pub enum Compression {
     Gzip,
     /// The format of `bzip2`.
     Bzip2,
-    /// The older format of [`Packing::Xz`], which has no magic number.
+    /// The older format of [`Compression::Xz`], which has no magic number.
     Lzma,
     /// The format of `xz`.
     Xz,

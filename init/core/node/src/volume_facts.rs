@@ -120,7 +120,7 @@ impl MirrorProblem {
     }
 }
 
-/// Progress of a resync or comparison. [`ReplicaState::Unusable`] says that the replica here is the
+/// Progress of a resync or comparison. `ReplicaState::Unusable` says that the replica here is the
 /// target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resync {

@@ -266,7 +266,7 @@ impl Process {
         &SPECS[self as usize]
     }
 
-    /// Its [name](Spec::name).
+    /// Its [name](ProcessSpec::name).
     #[must_use]
     pub const fn name(self) -> &'static str {
         self.spec().name
