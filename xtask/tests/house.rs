@@ -215,6 +215,11 @@ fn users_of_the_settings_do_not_link_the_parser() {
     }
 }
 
+/// A source file up to its inline tests.
+fn without_tests(text: &str) -> &str {
+    text.split("#[cfg(test)]\nmod tests {").next().expect("a first part")
+}
+
 /// The helpers share the worker program with the parser, so the linker cannot enforce this.
 #[test]
 fn privileged_helpers_do_not_use_the_parser() {
@@ -222,8 +227,11 @@ fn privileged_helpers_do_not_use_the_parser() {
     assert!(helpers.len() > 100);
     for file in helpers.iter().filter(|file| !file.to_string_lossy().contains("/tests")) {
         let text = std::fs::read_to_string(root().join(file)).expect("source");
-        let shipped = text.split("#[cfg(test)]").next().expect("a first part");
-        assert!(!shipped.contains("kodo_config"), "{} uses the parser", file.display());
+        assert!(
+            !without_tests(&text).contains("kodo_config"),
+            "{} uses the parser",
+            file.display()
+        );
     }
 }
 
@@ -237,7 +245,7 @@ fn deciding_crates_are_no_std_and_read_no_clock() {
         );
         for file in files(&format!("{krate}/src"), ".rs") {
             let text = std::fs::read_to_string(root().join(&file)).expect("source");
-            let shipped = text.split("#[cfg(test)]").next().expect("a first part");
+            let shipped = without_tests(&text);
             for word in ["extern crate std", "extern crate alloc", "Instant::now", "cfg(feature"] {
                 // For its status only, as `no_allocation.rs` shows.
                 let is_allowed =
