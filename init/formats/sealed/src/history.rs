@@ -116,3 +116,35 @@ impl History {
         history
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_1_is_read_and_written() {
+        let stored = [
+            "\x09\x01\x03web\x01\x08\x02ci\x01\x07\x01\x01\x02\x01i\x03\x04",
+            &"\x05".repeat(32),
+            "\x01\x06\x00\x00",
+        ];
+        let entry = Entry { path: stored.concat(), mode: 0, size: 0, id: [0; 32] };
+        let files = Listing { digest: 1, entries: Vec::new() };
+        let stored = BTreeMap::from([
+            ("@history 1".to_owned(), Listing { digest: 0, entries: vec![entry] }),
+            ("web@previous".to_owned(), files.clone()),
+        ]);
+        let index = Entry { path: "i".into(), mode: 3, size: 4, id: [5; 32] };
+        let root = Root { settings: 1, source: 2, index, start: vec![6], replaces: None };
+        let web = ServiceHistory {
+            deployed: Some((8, "ci".into())),
+            older_images: vec![7],
+            previous: Some(Version { root, listing: Some(files), bundle: None }),
+        };
+        let history = History { began_at: 9, services: [("web".into(), web)].into() };
+        assert_eq!(History::take_from(&mut stored.clone()), history);
+        let mut written = BTreeMap::new();
+        history.add_to(&mut written);
+        assert_eq!(written, stored);
+    }
+}

@@ -89,6 +89,9 @@ pub const REPORT_BYTES: usize = 2 << 20;
 pub const EVENTS: [usize; 2] = [1024, 256];
 /// The newest events that are kept on the state partition.
 pub const STORED_EVENTS: usize = 400;
+
+/// Bytes that the stored events leave for the services' output at least.
+pub const STORED_OUTPUT: usize = 16 << 10;
 /// Time between two writes of those.
 pub const STORE: Duration = Duration::from_secs(6);
 /// Lines that are kept of each service's output.

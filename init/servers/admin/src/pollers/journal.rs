@@ -9,14 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::app::App;
 use crate::clock::{now_ms, uptime_ms};
 use crate::lock::lock;
-use crate::stores::output::Scope;
 use crate::{AdminConfig, limits};
-
-/// The first bytes of the services' output, which gets the room after the events.
-const OUTPUT_FORMAT: &str = "kodo output 1";
-
-/// The least of that room.
-pub(crate) const OUTPUT_ROOM: usize = 16 << 10;
 
 impl App {
     /// Fetches this node's new events from PID 1.
@@ -50,9 +43,7 @@ pub(crate) async fn collect(app: Arc<App>) {
         let AdminConfig { cluster, node, .. } = &*app.config();
         if let Some(bytes) = lock(&app.node.stored).take() {
             let rest = lock(&app.journal).restore(cluster, &bytes);
-            if let Some(Ok((OUTPUT_FORMAT, lines))) = rest.map(postcard::from_bytes) {
-                lock(&app.node.output).keep(lines);
-            }
+            lock(&app.node.output).restore(rest.unwrap_or_default());
             stored = Some(((0, 0), Instant::now()));
         }
         let events = lock(&app.journal).version;
@@ -63,9 +54,7 @@ pub(crate) async fn collect(app: Arc<App>) {
         };
         if stored.is_some_and(is_due) {
             let mut bytes = lock(&app.journal).encode(cluster);
-            let room = JOURNAL - bytes.len() - 2 * OUTPUT_FORMAT.len();
-            let lines = lock(&app.node.output).copy(node, (0, 0), Scope::WithKept, room).kept;
-            bytes.extend(postcard::to_allocvec(&(OUTPUT_FORMAT, lines)).unwrap_or_default());
+            bytes.extend(lock(&app.node.output).encode(node, JOURNAL - bytes.len()));
             app.node.store(&bytes).await;
             stored = Some(((events, output), Instant::now()));
         }

@@ -12,7 +12,6 @@ use kodo_processes::admin::JOURNAL;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::{now_ms, uptime_ms};
-use crate::pollers::journal::OUTPUT_ROOM;
 use crate::{AdminConfig, limits};
 
 /// A larger change of the boot's time of day means that the clock was set.
@@ -217,7 +216,7 @@ impl Journal {
         };
         sizes
             .filter_map(encoded)
-            .find(|bytes| bytes.len() <= JOURNAL - OUTPUT_ROOM)
+            .find(|bytes| bytes.len() <= JOURNAL - limits::STORED_OUTPUT)
             .unwrap_or_default()
     }
 

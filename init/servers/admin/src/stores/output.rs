@@ -13,6 +13,9 @@ use kodo_api::{KeptLine, Output, OutputLine};
 use crate::clock::{now_ms, uptime_ms};
 use crate::limits;
 
+/// The first bytes of the stored output, with the version of its format.
+const FORMAT: &str = "kodo output 1";
+
 #[derive(Debug)]
 pub(crate) struct OutputStore {
     /// By service: the number, the uptime and the text of each line.
@@ -117,6 +120,19 @@ impl OutputStore {
         Output { lines: Vec::new(), next: self.next, run: self.run, kept }
     }
 
+    /// Encodes the newest lines of this `node`, and those that it keeps, in at most `bytes`.
+    pub(crate) fn encode(&self, node: &str, bytes: usize) -> Vec<u8> {
+        let lines = self.copy(node, (0, 0), Scope::WithKept, bytes - 2 * FORMAT.len()).kept;
+        postcard::to_allocvec(&(FORMAT, lines)).unwrap_or_default()
+    }
+
+    /// Adds stored lines. Ignores bytes of another format.
+    pub(crate) fn restore(&mut self, bytes: &[u8]) {
+        if let Ok((FORMAT, lines)) = postcard::from_bytes(bytes) {
+            self.keep(lines);
+        }
+    }
+
     /// The newest lines from a number on, of one service or of all.
     pub(crate) fn page(&self, service: Option<&str>, after: u64) -> Output {
         let mut all = self.lines(service, after);
@@ -184,6 +200,17 @@ impl OutputStore {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn version_1_is_read_and_written() {
+        const STORED: &[u8] = b"\x0dkodo output 1\x01\x05node1\x07\x03\xe8\x07\x04wiki\x05error";
+        let mut store = OutputStore::new(None);
+        store.restore(STORED);
+        let line =
+            OutputLine { seq: 3, time_ms: 1_000, service: "wiki".into(), text: "error".into() };
+        assert_eq!(store.kept, [KeptLine { node: "node1".into(), run: 7, line }]);
+        assert_eq!(store.encode("node2", 1_000), STORED);
+    }
 
     #[test]
     fn error_outlasts_its_node_and_a_flood_of_another_service() {
