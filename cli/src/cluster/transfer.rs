@@ -100,7 +100,8 @@ fn first_service<'c>(cluster: &'c Cluster, running: &Status, volume: &str) -> Op
 /// An import or a restore that an operator has yet to confirm.
 pub(crate) struct PendingReplacement<'a> {
     session: Session<'a>,
-    is_in_place: bool,
+    /// Whether the old files are erased first.
+    pub(crate) is_in_place: bool,
 }
 
 impl<'a> PendingReplacement<'a> {

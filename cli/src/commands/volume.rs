@@ -45,8 +45,8 @@ pub(crate) struct Arguments {
     /// Export or replace only this file or directory; may be repeated.
     #[arg(long, value_name = "PATH")]
     path: Vec<PathBuf>,
-    /// Erase the old files before the import. That is the default if a file's content does not fit
-    /// beside them.
+    /// Erase the old files before the import. Without --yes, that is offered if the new files do
+    /// not fit beside them.
     #[arg(long)]
     in_place: bool,
     /// Do not ask for confirmation.

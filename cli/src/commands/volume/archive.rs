@@ -101,6 +101,13 @@ fn import(
     let target = target()?;
     let plan = Plan { in_place: args.in_place, ..plan };
     let replacement = PendingReplacement::describe(&target, cluster, plan, names.as_ref())?;
+    // Scripts rely on an import that fails without changing anything.
+    if replacement.is_in_place && args.yes && !args.in_place {
+        return Err(Error::refused(
+            "nothing was changed: --yes alone does not erase the old files first",
+        )
+        .hint("add --in-place, or make room on the volume"));
+    }
     args.confirm(&format!("Import {file}, and restart the services of {}?", args.volume))?;
     let entries = replacement.run(|session| session.upload(input, size))?;
     eprintln!("imported {entries} files, directories and links");
