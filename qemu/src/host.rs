@@ -98,6 +98,10 @@ impl Host {
         }
     }
 
+    pub(crate) fn has_address(&self, address: IpAddr) -> bool {
+        self.iface.has_ip_addr(address)
+    }
+
     /// The host's address in the network of `other`, or else its first of that family.
     pub(crate) fn source_address_for(&self, other: IpAddr) -> Option<IpAddr> {
         let own = self.iface.ip_addrs().iter();

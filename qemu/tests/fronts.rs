@@ -93,3 +93,14 @@ fn a_home_holds_one_lab() {
         assert!(control::send(&home, "quit", &mut Vec::new()).unwrap());
     });
 }
+
+#[test]
+#[ignore = "needs QEMU"]
+fn relay_needs_a_free_address_and_a_port() {
+    let dir = tempfile::tempdir().unwrap();
+    let lab = lab(&dir);
+    let is_in_use = |host: u8| lab.is_address_in_use([192, 168, 0, host].into());
+    assert_eq!([1, 18, 33, 100, 7].map(is_in_use), [true, true, true, true, false]);
+    let at = ([192, 168, 0, 7], 0).into();
+    assert!(lab.add_relay("relay", at, at).unwrap_err().to_string().contains("port 0"));
+}

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::Write as _;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -45,6 +46,10 @@ pub struct Args {
     /// Loopback port that leads to the first VIP; 0 for any free port
     #[arg(long, default_value_t = 8080)]
     port: u16,
+    /// A free address on the nodes' first LAN that leads to the same port of 127.0.0.1, for a
+    /// backup server or another program on this host
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    relay: Option<SocketAddr>,
     /// The lab's home, for image, captures, consoles and timeline; .lab by default
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
@@ -147,6 +152,7 @@ impl UnattendedLab {
             cluster: Some(cluster.to_owned()),
             boot: None,
             port: 0,
+            relay: None,
             dir: None,
             machines: machines.clone(),
             seed: 1,
@@ -248,6 +254,14 @@ fn start(
         adapt_to_cluster(&mut options, cluster, &boot);
     }
     let lab = Lab::with(boot, options)?;
+    if let Some(at) = args.relay {
+        if lab.is_address_in_use(at.ip()) {
+            return Err(
+                format!("--relay needs a free address, and the lab uses {}", at.ip()).into()
+            );
+        }
+        lab.add_relay("relay", at, (Ipv4Addr::LOCALHOST, at.port()).into())?;
+    }
     if lab.boot().witness.is_some() {
         let missing = "the nodes ask a witness that is not there: it needs --cluster FILE to run";
         match &cluster {

@@ -15,6 +15,8 @@ use super::forward::Conn;
 
 /// Number of senders with a socket. A new one replaces the one that was silent longest.
 const SENDERS: usize = 64;
+/// Connections that can begin at the same moment. A further one is refused.
+const BACKLOG: usize = 8;
 /// The largest datagram. The witness neither sends nor accepts larger ones.
 pub(super) const DATAGRAM: usize = 1500;
 
@@ -23,8 +25,8 @@ pub(crate) struct Relay {
     handle: SocketHandle,
     port: u16,
     to: SocketAddr,
-    /// The socket that takes the next connection.
-    listening: SocketHandle,
+    /// The sockets that take the next connections.
+    listening: [SocketHandle; BACKLOG],
     pub(crate) conns: Vec<Conn>,
     /// Sorted by the last datagram, newest last.
     pub(crate) senders: Vec<SenderSocket>,
@@ -40,14 +42,17 @@ impl Relay {
     /// Opens a port of `host` and forwards it to the program at `to`. `None` if the port is in use.
     pub(crate) fn open(host: &mut Host, port: u16, to: SocketAddr) -> Option<Self> {
         let handle = host.bind(port)?;
-        let listening = host.listen(port);
+        let listening = [(); BACKLOG].map(|()| host.listen(port));
         Some(Self { handle, port, to, listening, conns: Vec::new(), senders: Vec::new() })
     }
 
     /// Forwards everything that waits, both ways.
     pub(crate) fn poll(&mut self, host: &mut Host) {
-        if !host.socket(self.listening).is_listening() {
-            let handle = std::mem::replace(&mut self.listening, host.listen(self.port));
+        for listening in &mut self.listening {
+            if host.socket(*listening).is_listening() {
+                continue;
+            }
+            let handle = std::mem::replace(listening, host.listen(self.port));
             // Loopback answers at once.
             match TcpStream::connect(self.to)
                 .and_then(|stream| stream.set_nonblocking(true).map(|()| stream))

@@ -1,11 +1,11 @@
 //! Methods for cables: cut them, add faults, inject frames, and add hosts to the LAN.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use super::Lab;
-use crate::boot::Cidr;
+use crate::boot::{BootNode, Cidr};
 use crate::cabling::WorldBuilder;
 use crate::error::{Context, Error, Result};
 use crate::lan;
@@ -81,6 +81,15 @@ impl Lab {
         self.join_lan(name, mac, addresses).map(drop)
     }
 
+    /// Whether a node, a VIP, the witness or one of the lab's hosts has this address.
+    pub fn is_address_in_use(&self, address: IpAddr) -> bool {
+        let ports = self.boot.nodes.values().flat_map(BootNode::ports);
+        let cluster = ports.flat_map(|port| port.addresses).chain(self.boot.vips.clone());
+        let witness = self.boot.witness.map(|witness| witness.address);
+        cluster.map(|cidr| cidr.addr).chain(witness).any(|used| used == address)
+            || self.core.pump.with(|world| world.has_host_at(address))
+    }
+
     /// Adds a host that forwards datagrams and connections at this address to a program on this
     /// machine. Its cable is `lan-NAME`.
     pub fn add_relay(&self, name: &str, at: SocketAddr, to: SocketAddr) -> Result<()> {
@@ -91,9 +100,8 @@ impl Lab {
         })?;
         let before = self.core.pump.with(|world| u8::try_from(world.relays.len()));
         let host = self.join_lan(name, lan::mac(RELAY + before.unwrap_or(0)), &[home])?;
-        let made = self.core.pump.with(|world| world.add_relay(host, port, to));
-        debug_assert!(made, "a new host has no port in use");
-        Ok(())
+        let is_open = self.core.pump.with(|world| world.add_relay(host, port, to));
+        is_open.then_some(()).ok_or(Error::Command(format!("the {name} cannot use port {port}")))
     }
 
     fn join_lan(&self, name: &str, mac: Mac, addresses: &[Cidr]) -> Result<usize> {

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::io::Write;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
@@ -108,6 +108,10 @@ impl World {
 
     pub(crate) fn host(&mut self, index: usize) -> &mut Host {
         &mut self.hosts[index]
+    }
+
+    pub(crate) fn has_host_at(&self, address: IpAddr) -> bool {
+        self.hosts.iter().any(|host| host.has_address(address))
     }
 
     /// Pauses or resumes the requests of client and observer for all VIPs.

@@ -31,6 +31,10 @@ const FALLBACK_SIZE_MB: u64 = 64 << 10;
 pub(crate) struct Arguments {
     #[command(flatten)]
     choice: BackupChoice,
+    /// Read the repository at this URL or directory, if this host reaches it in another way than
+    /// the nodes.
+    #[arg(long, value_name = "URL")]
+    repository: Option<String>,
     #[command(flatten)]
     machines: MachineOptions,
     /// Do not install missing packages.
@@ -41,14 +45,25 @@ pub(crate) struct Arguments {
     check: Vec<String>,
 }
 
+/// How restic on this host reads a backup's repository.
+#[derive(Clone, Copy)]
+struct Repository<'a> {
+    backup: Backup<'a>,
+    /// Replaces the `repository` of the cluster file.
+    url: Option<&'a str>,
+    /// The drill's directory.
+    home: &'a Path,
+}
+
 pub(super) fn run(args: &Arguments, backup: Backup<'_>) -> Result<u8, Error> {
     let tools = tools(args.no_install);
     tools.host.require(&[Requirement::Restic, Requirement::Qemu]).map_err(Error::refused)?;
     let home = tools.lab.join("drill");
     let _lock = lock(&home)?;
-    let chosen = args.choice.choose(list(backup, &home)?)?;
+    let repository = Repository { backup, url: args.repository.as_deref(), home: &home };
+    let chosen = args.choice.choose(list(repository)?)?;
     // `dump` silently leaves out a directory that it cannot read.
-    let walked = restic(backup, &home)?.args(["ls", &chosen.id]).stdout(Stdio::null()).status();
+    let walked = restic(repository)?.args(["ls", &chosen.id]).stdout(Stdio::null()).status();
     if !walked.map_err(cannot_run("restic"))?.success() {
         return Err(unreadable_backup());
     }
@@ -59,7 +74,7 @@ pub(super) fn run(args: &Arguments, backup: Backup<'_>) -> Result<u8, Error> {
         cluster_text_for_drill(&kodo_config::text::read(file).map_err(Error::invalid_file)?)?;
     let lab = UnattendedLab::boot(file, &text, &machines, &tools, &home).map_err(Error::refused)?;
     let status =
-        import_backup(&lab, backup, &chosen, &home).and_then(|()| run_check(&lab, &args.check));
+        import_backup(&lab, repository, &chosen).and_then(|()| run_check(&lab, &args.check));
     drop(lab);
     if matches!(status, Ok(DONE)) {
         eprintln!("the drill has passed");
@@ -86,7 +101,7 @@ fn lock(home: &Path) -> Result<std::fs::File, Error> {
 }
 
 /// A command of restic that writes nothing to the repository.
-fn restic(backup: Backup<'_>, home: &Path) -> Result<Command, Error> {
+fn restic(Repository { backup, url, home }: Repository<'_>) -> Result<Command, Error> {
     let mut command = Command::new("restic");
     command.args(["--no-lock", "--no-cache"]).stdin(Stdio::null()).stderr(Stdio::inherit());
     // These would take precedence over the cluster file.
@@ -96,9 +111,16 @@ fn restic(backup: Backup<'_>, home: &Path) -> Result<Command, Error> {
     let variables = backup.service.kind.root().map(|root| &root.environment);
     let variable = |name: &str| Some(variables?.get(name)?.expose());
     command.envs(variables.into_iter().flatten().map(|(name, value)| (name, value.expose())));
+    let url = url.or(variable("RESTIC_REPOSITORY"));
+    command.envs(url.map(|url| ("RESTIC_REPOSITORY", url)));
     // Before version 0.16.1, restic takes a login only in the URL.
     let login = variable("RESTIC_REST_USERNAME").zip(variable("RESTIC_REST_PASSWORD"));
-    if let Some(((user, password), repository)) = login.zip(variable("RESTIC_REPOSITORY")) {
+    let url_without_login = url.filter(|url| !url.contains('@'));
+    if let Some(((user, password), repository)) = login.zip(url_without_login) {
+        if repository.starts_with("rest:http://") {
+            return Err(Error::usage("the login would cross the network in clear text")
+                .hint("use `rest:https://` in --repository"));
+        }
         let encoded = |text: &str| {
             text.bytes().map(|byte| format!("%{byte:02X}")).collect::<Vec<_>>().concat()
         };
@@ -121,9 +143,9 @@ fn unreadable_backup() -> Error {
     Error::refused("restic on this host cannot read the backup, for the reason above")
 }
 
-fn list(backup: Backup<'_>, home: &Path) -> Result<Vec<ListedBackup>, Error> {
-    let mut command = restic(backup, home)?;
-    command.args(["snapshots", "--json", "--host", &backup.source.host]);
+fn list(repository: Repository<'_>) -> Result<Vec<ListedBackup>, Error> {
+    let mut command = restic(repository)?;
+    command.args(["snapshots", "--json", "--host", &repository.backup.source.host]);
     let output = command.output().map_err(cannot_run("restic"))?;
     serde_json::from_slice(&output.stdout)
         .ok()
@@ -154,10 +176,10 @@ fn cluster_text_for_drill(text: &str) -> Result<String, Error> {
 /// Waits for the lab's nodes, and imports the backup. That ends when the services are ready.
 fn import_backup(
     lab: &UnattendedLab,
-    backup: Backup<'_>,
+    repository: Repository<'_>,
     chosen: &ListedBackup,
-    home: &Path,
 ) -> Result<(), Error> {
+    let backup = repository.backup;
     let volume = &backup.source.volume;
     let mut access = backup.access.with_file(backup.access.file());
     access.node = lab.nodes();
@@ -172,7 +194,7 @@ fn import_backup(
     eprintln!(
         "importing the backup. The next messages are about the lab's volume; yours is not touched"
     );
-    let mut dump = restic(backup, home)?;
+    let mut dump = restic(repository)?;
     dump.args(["dump", &chosen.id, "/"]).stdout(Stdio::piped());
     let mut dump = dump.spawn().map_err(cannot_run("restic"))?;
     let mut import = command_in_lab(lab, std::env::current_exe().map_err(cannot_run("kodo"))?);
