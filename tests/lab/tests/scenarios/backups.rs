@@ -252,6 +252,11 @@ fn full_volume_is_restored_through_a_power_cut_and_into_a_new_pair() {
     scenario.wait_backup(&active);
     back_up(&scenario);
     scenario.write_records(&active, 5..10);
+    let staging = temp_dir();
+    fs::create_dir(staging.path().join("files")).expect("a directory");
+    fs::write(staging.path().join("files/large"), vec![1; 50 << 20]).expect("a file");
+    let import = format!("volume data import {} --yes", pack_files(staging.path()));
+    expect_kodo(&scenario, &import, 1, "add --in-place");
 
     let before = scenario.now();
     let mut kodo = spawn_kodo(&scenario, "backup restore --yes");
@@ -364,5 +369,23 @@ fn second_backup_of_many_files_sends_little_and_memory_is_bounded() {
     let second = timed("the second backup");
     assert!(first > 1 << 30 && second < first / 100);
     assert!(!scenario.has_logged(&active, "out of memory", scenario.start_mark()));
+    scenario.end_unchecked();
+}
+
+#[test]
+#[ignore = "long"]
+fn recorded_backup_of_version_1_is_restored_and_continued() {
+    let data = temp_dir();
+    let recorded = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/backup-1");
+    let copied = Command::new("cp").args(["-r", recorded]).arg(data.path().join("site")).status();
+    assert!(copied.expect("cp").success());
+    let (scenario, _repository) = boot(with_backup(&[]), 128, &data, &[]);
+    let active = scenario.wait_active(SOON);
+    assert_eq!(count_backups(&scenario), 2);
+    expect_kodo(&scenario, "backup restore --yes", 0, "is running again");
+    assert_eq!(scenario.read_records(&active), (0..5).collect());
+    assert_eq!(intact_uploads(&scenario, &active), [0, 1].into());
+    back_up(&scenario);
+    expect_kodo(&scenario, "backup verify", 0, "is intact");
     scenario.end_unchecked();
 }
