@@ -8,7 +8,9 @@ use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::image::{Cluster, FileEdits, cluster_text, command, copy_example, workspace};
+use crate::image::{
+    Cluster, FileEdits, cluster_text, command, copy_example, large_disk, workspace,
+};
 use crate::story::{Scenario, TOKEN};
 
 /// The result of a command.
@@ -45,9 +47,25 @@ impl OperatorDir {
         std::fs::write(&path, content).expect("written");
     }
 
+    /// Its path.
+    pub fn path(&self) -> &Path {
+        &self.directory
+    }
+
     /// Copies the files of an example here.
     pub fn copy_example(&self, example: &str) {
         copy_example(example, &self.directory);
+    }
+
+    /// Writes `cluster.toml`, and the cluster's `kodo.img` in this subdirectory, as `kodo image`
+    /// would with optimised programs. Returns the image.
+    pub fn build_image(&self, out: &'static str) -> PathBuf {
+        self.write("cluster.toml", &cluster_text(self.cluster).replace("../desks/", "../"));
+        let image = self.directory.join(out).join("kodo.img");
+        std::fs::create_dir_all(self.directory.join(out))
+            .and_then(|()| std::fs::rename(large_disk(self.cluster, out), &image))
+            .expect("an image");
+        image
     }
 
     /// The content of a file here.

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use kodo_program::PREVIOUS;
+use kodo_qemu::WitnessProgram;
 
+use crate::Scenario;
 use crate::image::{Cluster, cluster_text, workspace};
 
 /// Its `kodo`. `cargo xtask test` builds it for scenarios that have `release` in their name.
@@ -27,4 +29,15 @@ pub fn previous_image(cluster: Cluster) -> PathBuf {
     let built = built.output().expect("it runs");
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     out.join("boot.json")
+}
+
+impl Scenario {
+    /// Replaces the running witness by that of the previous release.
+    pub fn start_previous_witness(&self) {
+        self.lab.stop_witness();
+        let words = ["witness", "--hold-off", "3s", "--cluster", self.cluster_file()];
+        let arguments = words.map(str::to_owned).to_vec();
+        let program = WitnessProgram { program: previous_command(), arguments };
+        self.lab.start_witness(&program).expect("a witness");
+    }
 }

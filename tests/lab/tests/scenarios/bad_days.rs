@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kodo_qemu::{BootDescription, Event, JournalMark, WitnessProgram};
+use kodo_qemu::{BootDescription, Event, JournalMark};
 use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster, write};
-use kodo_tests_lab::{Cluster, Scenario, find_named, previous_command, previous_image, read_boot};
+use kodo_tests_lab::{Cluster, Scenario, find_named, previous_image, read_boot};
 use tempfile::TempDir;
 
 /// A healthy pair, the node that serves, and the other one.
@@ -364,16 +364,12 @@ fn no_old_replica_serves_beside_the_previous_release() {
     let file = cluster(&[]);
     let releases = MixedReleases::new(file);
     let scenario = &releases.scenario;
-    let run_witness = |release: Release| {
-        scenario.lab.stop_witness();
-        let words = ["witness", "--hold-off", "3s", "--cluster", scenario.cluster_file()];
-        let arguments = words.map(str::to_owned).to_vec();
-        let program = WitnessProgram { program: previous_command(), arguments };
-        if release == Release::Current {
+    let run_witness = |release: Release| match release {
+        Release::Current => {
+            scenario.lab.stop_witness();
             scenario.start_witness(file);
-        } else {
-            scenario.lab.start_witness(&program).expect("a witness");
         }
+        Release::Previous => scenario.start_previous_witness(),
     };
     let new = Release::Current;
     let old = Release::Previous;

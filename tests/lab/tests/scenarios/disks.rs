@@ -36,7 +36,7 @@ fn powered_off_pair(changes: FileEdits, volume_mb: u64) -> Scenario {
 }
 
 /// Plugs in a disk that has another system's data.
-fn plug_used_disk(scenario: &Scenario, node: &str, serial: &str, mebibytes: u64) {
+pub(crate) fn plug_used_disk(scenario: &Scenario, node: &str, serial: &str, mebibytes: u64) {
     scenario
         .lab
         .new_disk(serial, mebibytes)
@@ -90,7 +90,12 @@ fn find_disk(scenario: &Scenario, node: &str, check: impl Fn(&Value) -> bool) ->
 }
 
 /// Waits until `kodo disk` lists this disk, and `check` accepts it.
-fn wait_listed(scenario: &Scenario, node: &str, serial: &str, check: impl Fn(&Value) -> bool) {
+pub(crate) fn wait_listed(
+    scenario: &Scenario,
+    node: &str,
+    serial: &str,
+    check: impl Fn(&Value) -> bool,
+) {
     scenario.wait_for(&format!("disk {serial} of {node}"), SOON, |_| {
         find_disk(scenario, node, |disk| disk["serial"] == serial && check(disk))
     });
@@ -257,7 +262,7 @@ fn boot_from_iso(name: &'static str, qemu_args: &[&str]) -> (Scenario, String) {
 }
 
 /// Powers a node off, makes its CD unbootable, and boots it again.
-fn boot_without_the_iso(scenario: &Scenario, node: &str) {
+pub(crate) fn boot_without_the_iso(scenario: &Scenario, node: &str) {
     scenario.lab.power_off(node).expect("power");
     let iso = File::create(scenario.lab.disk(node).expect("a CD")).expect("its file");
     iso.set_len(1 << 20).expect("an empty CD");

@@ -4,124 +4,14 @@
 //! Concerns: `node/src/deferral` `node/src/trial` `program/deferral` `svc/check`
 //! Concerns: `check-configuration`
 
-use std::process::Command;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use kodo_tests_lab::{MARIADB, OperatorDir, Scenario, large_disk};
 
-use kodo_tests_lab::hosts::Host;
-use kodo_tests_lab::{Cluster, DJANGO, FileEdits, MARIADB, OperatorDir, Scenario, large_disk};
-
+use crate::notes::{self, Clients, FIRST_START, django_example};
 use crate::runs::run_ok;
 use crate::sql::{self, SLOW};
 
-const FIRST_START: Duration = Duration::from_secs(600);
-const CLIENTS: usize = 4;
-const FILES_IN_OPERATOR_DIR: FileEdits = &[
-    ("\"app\"", "\"../desks/planned/app\""),
-    ("\"django.env\"", "\"../desks/planned/django.env\""),
-    ("\"postgresql.env\"", "\"../desks/planned/postgresql.env\""),
-    ("\"site.pem\"", "\"../desks/planned/site.pem\""),
-];
-const URLS: &str = "app/mysite/urls.py";
-/// Stores each post, and answers with the version of the code.
-const NOTES: &str = r#"
-from django.views.decorators.csrf import csrf_exempt
-
-@csrf_exempt
-def note(request):
-    if request.method == "POST":
-        Document.objects.create(file=request.POST["text"])
-    return HttpResponse("version 0.")
-
-urlpatterns.insert(0, path("note", note))
-"#;
-
-/// The Django example with a page for notes, and the operator's directory with its files.
-fn django_example(changes: FileEdits) -> (Cluster, OperatorDir) {
-    let cluster =
-        DJANGO.with([FILES_IN_OPERATOR_DIR, changes].concat().leak()).with_edits_applied();
-    let workdir = OperatorDir::new("planned", cluster);
-    workdir.copy_example("django");
-    workdir.write(URLS, &(workdir.read(URLS) + NOTES));
-    (cluster, workdir)
-}
-
 fn apply(scenario: &Scenario) -> kodo_tests_lab::KodoOutput {
     scenario.kodo(&["apply", "--yes", "--strict", scenario.cluster_file()])
-}
-
-/// Gets the page, or posts a text. The client never repeats a request.
-fn request(host: &Host, text: Option<&str>) -> Result<String, String> {
-    let mut curl = Command::new("curl");
-    curl.args(["-fksS", "--noproxy", "*", "-m", "60", "https://192.168.0.33/note"]);
-    let done =
-        host.run(curl.args(text.iter().flat_map(|text| ["-d".into(), format!("text={text}")])));
-    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    if done.status.success() { Ok(text(&done.stdout)) } else { Err(text(&done.stderr)) }
-}
-
-#[derive(Default)]
-struct LoadResults {
-    count: usize,
-    acknowledged: Vec<String>,
-    failures: Vec<String>,
-    longest: Duration,
-}
-
-/// Runs busy clients during `work`, and until each has had an answer after it. `work` gets a
-/// function that waits until each client's present request has ended: it could otherwise miss the
-/// moment between two changes, and wait through both.
-fn under_load(
-    scenario: &Scenario,
-    host: &Host,
-    kind: &str,
-    work: impl FnOnce(&dyn Fn()),
-) -> LoadResults {
-    struct SetOnDrop<'a>(&'a AtomicBool);
-    impl Drop for SetOnDrop<'_> {
-        fn drop(&mut self) {
-            self.0.store(true, Ordering::Relaxed);
-        }
-    }
-    let results = Mutex::new(LoadResults::default());
-    let is_over = AtomicBool::new(false);
-    let ended = [const { AtomicUsize::new(0) }; CLIENTS];
-    let await_clients = || {
-        for count in &ended {
-            let before = count.load(Ordering::Relaxed);
-            scenario.wait_for("a request's end", FIRST_START, |_| {
-                (count.load(Ordering::Relaxed) > before).then_some(())
-            });
-        }
-    };
-    let client = |client: usize| {
-        for number in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-            let text = (number % 2 == 0).then(|| format!("{kind}-{client}-{number}"));
-            let began = Instant::now();
-            let answer = request(host, text.as_deref());
-            let mut results = results.lock().expect("no panic");
-            results.count += 1;
-            ended[client].fetch_add(1, Ordering::Relaxed);
-            results.longest = results.longest.max(began.elapsed());
-            match answer {
-                Ok(_) => results.acknowledged.extend(text),
-                Err(why) => {
-                    print!("failed after {:?}: {why}", began.elapsed());
-                    results.failures.push(format!("{kind}: {why}"));
-                }
-            }
-        }
-    };
-    std::thread::scope(|scope| {
-        let _end = SetOnDrop(&is_over);
-        (0..CLIENTS).for_each(|number| _ = scope.spawn(move || client(number)));
-        work(&await_clients);
-    });
-    let results = results.into_inner().expect("no panic");
-    let LoadResults { count, failures, longest, .. } = &results;
-    println!("{kind}: {count} requests, {} failed, longest wait {longest:?}", failures.len());
-    results
 }
 
 #[test]
@@ -139,60 +29,51 @@ fn django_loses_no_request_to_planned_changes() {
             std::fs::File::options().write(true).open(scenario.lab.disk(&node).expect("a disk"));
         disk.and_then(|file| file.set_len(file.metadata()?.len() + (400 << 20))).expect("room");
     }
-    let host = Host::join(&scenario.lab, "lan", "clients", &["192.168.0.50/24"]);
-    // By default Linux makes no attempt between 35 s and 67 s, and an emulated move may end there.
-    host.sysctl("ipv4/tcp_syn_linear_timeouts", "60");
+    let clients = Clients::join(&scenario, 4);
     scenario.lab.power_on_all().expect("power");
     scenario.wait_active(FIRST_START);
     scenario.wait_settled();
-    let assert_version =
-        |version| assert_eq!(request(&host, None), Ok(format!("version {version}.")));
-    let moves = under_load(&scenario, &host, "moves", |await_clients| {
+    let moves = clients.during("moves", |await_clients| {
         for _ in 0..5 {
             assert_eq!(
                 scenario.kodo(&["move", "site", &scenario.wait_roles(FIRST_START).1]).code,
                 0
             );
             // Like a client that has never spoken to the VIP, or a router whose entry has expired.
-            host.ip("neighbour flush all");
-            assert_version(0);
+            clients.host.ip("neighbour flush all");
+            clients.assert_version(0);
             await_clients();
         }
     });
-    let restarts = under_load(&scenario, &host, "restarts", |await_clients| {
+    let restarts = clients.during("restarts", |await_clients| {
         for service in ["django", "postgresql", "django", "django", "django"] {
             assert_eq!(scenario.kodo(&["restart", service]).code, 0);
-            assert_version(0);
+            clients.assert_version(0);
             await_clients();
         }
     });
-    let deploys = under_load(&scenario, &host, "deploys", |await_clients| {
+    let deploys = clients.during("deploys", |await_clients| {
         for version in 1..=10 {
-            let old = format!("version {}.", version - 1);
-            workdir.write(URLS, &workdir.read(URLS).replace(&old, &format!("version {version}.")));
+            notes::set_version(&workdir, version - 1, version);
             // A new variable needs a restart instead of a reload.
             if version % 2 == 1 {
                 workdir
                     .write("django.env", &format!("{}V{version}=1\n", workdir.read("django.env")));
             }
             assert_eq!(apply(&scenario).code, 0);
-            assert_version(version);
+            clients.assert_version(version);
             await_clients();
         }
     });
-    let update = under_load(&scenario, &host, "update", |_| {
+    let update = clients.during("update", |_| {
         assert_eq!(OperatorDir::kodo(&scenario, &["update"], &new).code, 0);
-        assert_version(10);
+        clients.assert_version(10);
     });
     let all = [moves, restarts, deploys, update];
     assert_eq!(all.iter().flat_map(|results| &results.failures).collect::<Vec<_>>(), [""; 0]);
-    let select = ["psql", "-At", "django", "-c", "select file from mysite_document"];
-    let stored =
-        crate::runs::run_command(&scenario, "postgresql", &select).output().expect("kodo").stdout;
-    let mut stored: Vec<_> = String::from_utf8_lossy(&stored).lines().map(str::to_owned).collect();
+    let stored = clients.stored_notes();
     let mut acknowledged: Vec<_> =
         all.into_iter().flat_map(|results| results.acknowledged).collect();
-    stored.sort();
     acknowledged.sort();
     println!("{} posts", acknowledged.len());
     assert!(stored == acknowledged && stored.len() > 100, "{} are stored", stored.len());
@@ -227,9 +108,9 @@ fn assert_refuses(scenario: &Scenario, workdir: &OperatorDir, cases: &[(&str, &s
 #[ignore = "long"]
 fn files_that_postgresql_nginx_or_gunicorn_would_not_start_with_are_refused() {
     const NGINX: &str = "[[service]]\nname = 'pages'\nrecipe = 'nginx'\nport = 81\n\
-        files = '../desks/planned/nginx'\nfiles_at = '/etc/nginx'\n[[vip]]";
+        files = '../desks/notes/nginx'\nfiles_at = '/etc/nginx'\n[[vip]]";
     let (cluster, workdir) = django_example(&[
-        ("private = true", "files = '../desks/planned/postgresql'\nprivate = true"),
+        ("private = true", "files = '../desks/notes/postgresql'\nprivate = true"),
         ("[\"mysite.wsgi\"]", "[\"--preload\", \"mysite.wsgi\"]"),
         ("[[vip]]", NGINX),
         ("\"django\", \"vip\"", "\"django\", \"pages\", \"vip\""),

@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use kodo_qemu::JournalMark;
 use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::load::RequestLoad;
+use kodo_tests_lab::repository::{self, BackupServer, RESTIC_MB};
 use kodo_tests_lab::site::curl;
 use kodo_tests_lab::{
-    BOOKWORM, Cluster, DATABASE, FileEdits, GROUP, OperatorDir, PAIR, Scenario, disk,
-    previous_image, records,
+    BOOKWORM, Cluster, DATABASE, FileEdits, GROUP, OperatorDir, PAIR, Scenario, brought, disk,
+    large_disk, previous_image, records,
 };
 
 use crate::sql::{self, RecordWriter};
@@ -189,33 +190,46 @@ fn commands_of_this_release_and_of_the_previous_one_operate_nodes_of_both() {
     scenario.end_unchecked();
 }
 
-/// A web server with applied pages, and a database. The file names no version of PostgreSQL, and
-/// only the first new image has `suite = "trixie"`.
+/// A deployed container with an applied file, and a database. The cluster file names no version of
+/// PostgreSQL, and only the first new image has `suite = "trixie"`. Each image is built from the
+/// operator's files of that time.
 #[test]
 #[ignore = "long"]
-fn loaded_site_keeps_its_rows_and_applied_files_through_an_update_and_a_rollback() {
+fn loaded_site_of_the_previous_release_is_updated_rolled_back_and_gets_a_backup() {
     const VERSION_15: (&str, &str) = ("\ndebian = [\"postgresql-17\"]", "\n#");
-    const WEB: &str = "[[service]]\nname = \"site\"\nrecipe = \"nginx\"\nfiles = \"../desks/site/pages\"\n\n[[vip]]";
-    let site = DATABASE
-        .with(&[
-            VERSION_15,
-            records::NO_BOOT_DISK,
-            ("[[vip]]", WEB),
-            ("\"vip\"]", "\"site\", \"vip\"]"),
-        ])
-        .with_edits_applied();
+    let container = tempfile::tempdir().expect("a directory");
+    let container = container.path();
+    brought::build_container(container);
+    let service = format!(
+        "[[service]]\nname = 'site'\noci = '{0}/image.tar'\nwritable = ['/run/nginx']\n\
+         files = {{ '/var/www/html/applied' = '{0}/applied' }}\n\n[[vip]]",
+        container.display()
+    );
+    let edits = [
+        VERSION_15,
+        records::NO_BOOT_DISK,
+        ("[[vip]]", service.leak()),
+        ("\"vip\"]", "\"site\", \"vip\"]"),
+    ];
+    let site = DATABASE.with(edits.to_vec().leak()).with_edits_applied();
     let unchanged = site.with(&[BOOKWORM]).with_edits_applied();
-    let workdir = OperatorDir::new("site", unchanged);
-    workdir.write("pages/index.html", "from the image");
+    std::fs::write(container.join("applied"), "from the image").expect("a file");
     let old = previous_image(unchanged).with_file_name("kodo.img");
-    let bookworm = disk(unchanged, "database-12");
-    let trixie = disk(site, "database-13");
     let scenario = Scenario::powered_off(unchanged, |options| {
         sql::database_hardware(options);
+        options.memory_mb += RESTIC_MB;
         options.probe.every *= 4;
         options.disk_image = Some(old.clone());
     });
+    brought::add_layer(container, "/var/www/html/index.html", b"deployed");
+    std::fs::write(container.join("applied"), "applied").expect("a file");
+    let trixie = large_disk(site, "database-13");
+    let with_backup = unchanged.with(vec![repository::backup_table()].leak());
+    let with_backup = large_disk(with_backup, "database-12");
+
     let browser = Host::join(&scenario.lab, "lan", "browser", &["192.168.0.50/24"]);
+    let backups = tempfile::tempdir().expect("a directory");
+    let repository = BackupServer::join(&scenario, backups.path(), &[]);
     for node in scenario.nodes() {
         let disk = scenario.lab.disk(&node).expect("a disk");
         let file = std::fs::File::options().write(true).open(disk).expect("its file");
@@ -224,33 +238,49 @@ fn loaded_site_keeps_its_rows_and_applied_files_through_an_update_and_a_rollback
             Command::new("sgdisk").args(["-e", "-n0:0:+256M", "-c0:data"]).arg(disk).status();
         assert!(added.expect("sgdisk").success());
     }
+    scenario.start_previous_witness();
     scenario.lab.power_on_all().expect("power");
     // A saturated node needs minutes for each upload, because its clients come first.
     let mut client = RecordWriter::start_with_pauses(&scenario, 1);
     scenario.wait_settled();
-    let whole = workdir.write_cluster_file(&[("../desks/site/pages", "pages")], "");
-    workdir.write("pages/index.html", "applied");
-    assert_eq!(scenario.kodo(&["apply", "--yes", scenario.cluster_file()]).code, 0);
+    let apply = scenario.kodo_command(&["apply", "--yes", scenario.cluster_file()]);
+    let mut old_apply = Command::new(kodo_tests_lab::previous_command());
+    old_apply.args(apply.get_args());
+    old_apply.envs(apply.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    assert_eq!(scenario.run_kodo(&mut old_apply).code, 0);
+
     let requests = RequestLoad::start(&browser, (scenario.vip(), 80).into(), 5);
-    for (image, what) in [(&trixie, "update"), (&old, "rollback"), (&bookworm, "second update")] {
+    let mut install = |image: &Path, what: &str| {
         let began = Instant::now();
-        simulate_rolling_reboot(&scenario);
         update(&scenario, image);
         println!("{what}: longest wait for a page {:?}", requests.longest_gap(began));
-        let page = browser.run(&mut curl(&format!("http://{}/", scenario.vip())));
-        assert_eq!(String::from_utf8_lossy(&page.stdout), "applied", "{what}");
+        for (path, content) in [("", "deployed"), ("applied", "applied")] {
+            let page = browser.run(&mut curl(&format!("http://{}/{path}", scenario.vip())));
+            assert_eq!(String::from_utf8_lossy(&page.stdout), content, "{what}");
+        }
         client.assert_nothing_lost(&scenario, what);
         let version = scenario
             .wait_for("the version", sql::SLOW, |_| client.server.sql("show server_version"));
         assert!(version.starts_with("15."), "{version}");
-    }
+    };
+    install(&trixie, "update");
+    scenario.lab.stop_witness();
+    scenario.start_witness(unchanged);
+    scenario.wait_settled();
+    install(&old, "rollback");
+    install(&with_backup, "update with a backup");
+    scenario.wait_backup(&scenario.wait_active(sql::SLOW));
+    assert!(repository.restic(&["ls", "--tag", "complete", "latest"]).contains("PG_VERSION"));
+    client.assert_nothing_lost(&scenario, "the first backup");
+
     // What the image has can be removed and added again, a volume too.
-    scenario.check_simulation();
+    let whole = with_backup.with_file_name("cluster.toml");
     let text = std::fs::read_to_string(&whole).expect("the file");
     let pages = "[[service]]\nname = \"web\"\nkind = \"builtin\"\n[[group]]\nname = \"www\"\nmembers = [\"web\"]\n";
-    workdir
-        .write("bare.toml", &[text.split("[[volume]]").next().expect("its head"), pages].concat());
-    for file in [whole.with_file_name("bare.toml"), whole] {
+    let bare = whole.with_file_name("bare.toml");
+    std::fs::write(&bare, [text.split("[[volume]]").next().expect("its head"), pages].concat())
+        .expect("a file");
+    for file in [bare, whole] {
         assert_eq!(OperatorDir::kodo(&scenario, &["apply", "--yes"], &file).code, 0);
     }
     client.assert_nothing_lost(&scenario, "the volume is back");
