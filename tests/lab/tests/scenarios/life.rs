@@ -56,7 +56,7 @@ impl Owner<'_> {
 fn site_keeps_every_acknowledged_write_from_its_installation_to_a_restore() {
     let edits = [("boot_disk = \"all\"", "boot_disk = \"384M\""), repository::backup_table()];
     let (cluster, workdir) = django_example(edits.to_vec().leak());
-    let iso = workdir.build_image("life-old");
+    let iso = workdir.build_image("out");
     let scenario = &Scenario::powered_off(cluster, |options| {
         options.disk_image = Some(iso.clone());
         options.disk_device = "ide-cd".to_owned();
