@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 use std::thread::sleep;
+use std::time::Instant;
 
 use kodo_api as api;
 use kodo_api::{FileRead, Install, Status};
@@ -98,14 +99,35 @@ pub(super) fn send_to_all(
 pub(super) fn retry<T>(
     mut ask: impl FnMut() -> Result<T, RequestError>,
 ) -> Result<T, RequestError> {
+    let deadline = Instant::now() + api::MOST_EXTRA_TIME;
     let mut tries = 1;
     loop {
         match ask() {
-            Err(RequestError::Unreachable(_) | RequestError::Uncertain(..)) if tries < TRIES => {}
-            Err(RequestError::Refused(_, error)) if tries < TRIES && error.is_busy() => {}
+            Err(RequestError::Unreachable(_) | RequestError::Uncertain(..)) if tries < TRIES => {
+                tries += 1;
+            }
+            Err(RequestError::Refused(_, error))
+                if error.is_busy() && Instant::now() < deadline => {}
             answer => return answer,
         }
-        tries += 1;
         sleep(wait::LONGEST_PAUSE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::client::ApiAddress;
+
+    #[test]
+    fn node_that_reads_another_file_is_asked_until_it_is_done() {
+        let busy = |_| {
+            RequestError::Refused(
+                ApiAddress::parse("node1").unwrap(),
+                api::FileRefused::Busy.into(),
+            )
+        };
+        let mut refusals = (0..TRIES).map(busy);
+        assert!(retry(|| refusals.next().map_or(Ok(()), Err)).is_ok());
     }
 }

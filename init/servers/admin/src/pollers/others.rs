@@ -56,7 +56,8 @@ pub(crate) async fn listen(app: Arc<App>) {
             if let Some(theirs) = theirs.as_ref().filter(|theirs| missed(theirs))
                 && let Some(update) =
                     ask(api::ACTIVE_CHANGE, limits::CHANGE_TIMEOUT, limits::FILE).await
-                && let Some(FileRefused::Wrong(_)) = hand_over(&app, name, &update).await
+                && let Some(FileRefused::Wrong(_)) =
+                    hand_over(&app, name, &update, || missed(theirs)).await
             {
                 refused = Some(theirs.active.clone());
             }
@@ -74,16 +75,23 @@ pub(crate) async fn listen(app: Arc<App>) {
     }
 }
 
-/// Passes a change from the node `from` to PID 1, and retries while PID 1 is busy, as it is while
-/// it reads its own disk. Returns PID 1's refusal; `None` if it accepted or did not answer.
-async fn hand_over(app: &App, from: &Name, update: &[u8]) -> Option<FileRefused> {
-    loop {
+/// Passes a change from the node `from` to PID 1, and retries while PID 1 is busy and the change is
+/// still missed: PID 1 may be reading the same change from an operator or its disk. Returns PID 1's
+/// refusal, if there is one.
+async fn hand_over(
+    app: &App,
+    from: &Name,
+    update: &[u8],
+    is_missed: impl Fn() -> bool,
+) -> Option<FileRefused> {
+    while is_missed() {
         let handed = |token| FromAdmin::Handed { token, node: from.clone() };
         match app.node.submit_change(handed, update).await.ok()?.err()? {
             FileRefused::Busy => sleep(limits::HAND_OVER).await,
             refused => return Some(refused),
         }
     }
+    None
 }
 
 /// Whether a text can be the name of a release.

@@ -556,6 +556,10 @@ impl Pid1 {
             why = format!("{why} {}", lines.next().unwrap_or_default().trim());
         }
         match origin {
+            // The sender tries again.
+            ChangeOrigin::Request(question) if refused == FileRefused::Busy => {
+                self.reply_file(question.token, Err(refused));
+            }
             ChangeOrigin::Request(question) => {
                 let text = format!("a cluster file of {} is refused: {why}", question.by);
                 self.log_event(&LogClass::WARN, &text);
