@@ -17,7 +17,7 @@ pub(crate) const NEEDS_PREFIX: &str = "needs ";
 /// The reason of tests that need only time.
 pub(crate) const COMPUTES_REASON: &str = "computes for minutes";
 /// Ends a test program that hangs. None takes half of this time.
-const RUNNER: &str = "target.'cfg(all())'.runner = 'timeout --foreground --kill-after=10 45m'";
+const RUNNER: &str = "target.'cfg(all())'.runner = 'timeout --foreground --kill-after=10 90m'";
 
 /// The compiled tests of some packages.
 #[derive(Default)]

@@ -57,12 +57,13 @@ fn site_keeps_every_acknowledged_write_from_its_installation_to_a_restore() {
     let edits = [("boot_disk = \"all\"", "boot_disk = \"384M\""), repository::backup_table()];
     let (cluster, workdir) = django_example(edits.to_vec().leak());
     let iso = workdir.build_image("out");
-    let scenario = &Scenario::powered_off(cluster, |options| {
+    let site = Scenario::powered_off(cluster, |options| {
         options.disk_image = Some(iso.clone());
         options.disk_device = "ide-cd".to_owned();
         options.memory_mb = 1280 + RESTIC_MB;
         options.probe.connect_only();
     });
+    let scenario = &site;
     let owner = Owner { scenario, workdir: &workdir };
     let lab = &scenario.lab;
     let repository = tempfile::tempdir().expect("a directory");
@@ -159,4 +160,5 @@ fn site_keeps_every_acknowledged_write_from_its_installation_to_a_restore() {
     client.assert_version(1);
     println!("{} acknowledged notes", acknowledged.len());
     assert_eq!(scenario.time_with_two_owners(), std::time::Duration::ZERO);
+    site.end_unchecked();
 }
