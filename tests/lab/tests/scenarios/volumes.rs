@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
-use kodo_qemu::{JournalMark, Options};
+use kodo_qemu::{Direction, Faults, JournalMark, Options};
 use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster, get_body, write};
 use kodo_tests_lab::{FileEdits, GROUP, Scenario};
 use serde_json::json;
@@ -347,6 +347,24 @@ fn wait_rebuilt(
 
 /// The start of each replica is zeroed in turn. No file system is created, the good replica serves,
 /// and the damaged one is rebuilt from it.
+/// The second node reports its blank replica after the first has declared both equal.
+#[test]
+#[ignore = "long"]
+fn new_volume_is_mirrored_over_a_slow_link() {
+    let scenario = Scenario::powered_off_with_memory(cluster(&[]), MEMORY_MB);
+    let delay = |faults: &mut Faults| faults.delay = Duration::from_millis(100);
+    scenario.lab.fault("crossover", &Direction::Both, delay).expect("a cable");
+    scenario.lab.power_on_all().expect("power");
+    let active = scenario.wait_active(SOON);
+    scenario.wait_log(&active, "reconnecting to start a resync", JournalMark::default(), SOON);
+    scenario.wait_settled();
+    let kept = scenario.write_records(&active, 0..5);
+    let (_, other) = scenario.wait_roles(SOON);
+    scenario.cut_power(&active, &other, SOON);
+    assert_eq!(scenario.read_records(&other), kept);
+    scenario.end_unchecked();
+}
+
 #[test]
 #[ignore = "long"]
 fn erased_replica_is_rebuilt() {

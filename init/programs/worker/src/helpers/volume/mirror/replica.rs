@@ -118,6 +118,11 @@ impl DrbdState {
         ["SyncSource", "SyncTarget"].contains(&self.replication.as_str())
     }
 
+    /// Whether the replicas are connected, and the other one gets neither writes nor a resync.
+    pub(super) fn is_peer_left_behind(&self) -> bool {
+        self.replication == "Established" && self.disk == "UpToDate" && self.peer_is_old()
+    }
+
     /// Whether both replicas are connected and were never written to.
     pub(super) fn both_new(&self) -> bool {
         let both = [&self.disk, &self.peer_disk].iter().all(|disk| *disk == "Inconsistent");

@@ -73,6 +73,13 @@ impl Mirror {
                     // This fails only if no attempt to connect is under way.
                     let _ = self.drbd.disconnect(&self.setup);
                 }
+                // DRBD stays in this state if a packet from the other node arrives after the first
+                // resync was skipped. Only a new connection makes it compare the replicas.
+                if self.state().replica.is_peer_left_behind() {
+                    self.volume.log(LogClass::INFO, "reconnecting to start a resync");
+                    // If this fails, it is repeated after the next interval.
+                    let _ = self.drbd.disconnect(&self.setup);
+                }
                 if !self.state().replica.is_standalone() {
                     continue;
                 }
