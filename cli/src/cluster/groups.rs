@@ -23,8 +23,10 @@ pub(crate) fn await_restart(client: &Client, node: &str, before: &Group) -> Resu
     let ready = client.poll_status(TIMEOUT, |status| {
         let Some(status) = status else { return Ok(None) };
         let group = status.groups.iter().find(|group| group.name == *name);
+        // An import can interrupt the group's start.
         let runs = |group: &&Group| {
-            group.state == GroupState::Started && group.failures <= before.failures
+            matches!(group.state, GroupState::Starting | GroupState::Started)
+                && group.failures <= before.failures
         };
         let Some(group) = group.filter(runs) else { return Ok(Some(false)) };
         match group.members.iter().find(|member| member.state != GroupState::Started) {
