@@ -101,7 +101,7 @@ pub fn run(args: &Args, tools: &HostSettings) -> Result {
     let home = args.dir.clone().unwrap_or_else(|| tools.lab.clone());
     match args.command.as_slice() {
         [] => {
-            let (lab, _registration) = start(args, None, tools, &home, &home.join("log"))?;
+            let (lab, _reservation) = start(args, None, tools, &home, &home.join("log"))?;
             let stay = args.stay;
             Ok(front::run(lab, &FrontOptions { home, stay })?)
         }
@@ -109,7 +109,7 @@ pub fn run(args: &Args, tools: &HostSettings) -> Result {
             let path = Path::new(script);
             let script = Script::read(path)?;
             let name = path.file_stem().unwrap_or_default();
-            let (lab, _registration) =
+            let (lab, _reservation) =
                 start(args, None, tools, &home, &home.join("runs").join(name))?;
             Ok(front::run_script(lab, &script, &home)?)
         }
@@ -136,6 +136,12 @@ pub fn run(args: &Args, tools: &HostSettings) -> Result {
 /// A lab without a prompt, for a drill. It ends when it is dropped.
 pub struct UnattendedLab {
     lab: Lab,
+    _reservation: Reservation,
+}
+
+/// What a lab holds on this host until it ends.
+struct Reservation {
+    _lock: File,
     _registration: Registration,
 }
 
@@ -160,9 +166,9 @@ impl UnattendedLab {
             stay: false,
             command: Vec::new(),
         };
-        let (lab, _registration) = start(&args, Some(text), tools, home, &home.join("log"))?;
+        let (lab, reservation) = start(&args, Some(text), tools, home, &home.join("log"))?;
         lab.power_on_all()?;
-        Ok(UnattendedLab { lab, _registration })
+        Ok(UnattendedLab { lab, _reservation: reservation })
     }
 
     /// The addresses of the nodes' APIs.
@@ -187,14 +193,8 @@ fn start(
     tools: &HostSettings,
     home: &Path,
     log: &Path,
-) -> Result<(Lab, Registration)> {
-    if control::is_running(home) {
-        return Err(format!(
-            "a lab is running in {} already\n  next: `kodo lab quit` ends it, --dir chooses another home",
-            home.display()
-        )
-        .into());
-    }
+) -> Result<(Lab, Reservation)> {
+    let lock = lock_home(home)?;
     tools.host.require(&[Requirement::Qemu])?;
     let token = match &args.boot {
         Some(_) => token_of_image(args),
@@ -273,7 +273,20 @@ fn start(
     let apis = lab.boot().nodes.keys().filter_map(|node| lab.admin(node).ok());
     let addresses = apis.filter(|_| args.boot.is_none()).map(|api| api.address());
     let registration = Registration::new(&Cache::user()?, &token, addresses)?;
-    Ok((lab, registration))
+    Ok((lab, Reservation { _lock: lock, _registration: registration }))
+}
+
+/// Keeps other labs out of this home, also while the image is built.
+fn lock_home(home: &Path) -> Result<File> {
+    let created = std::fs::create_dir_all(home).and_then(|()| File::create(home.join("lock")));
+    let lock = created.map_err(|error| format!("cannot use {}: {error}", home.display()))?;
+    lock.try_lock().map_err(|_| {
+        format!(
+            "a lab is running in {} already\n  next: `kodo lab quit` ends it, --dir chooses another home",
+            home.display()
+        )
+    })?;
+    Ok(lock)
 }
 
 /// Creates the certificate of an example that was copied without `kodo init`.

@@ -117,7 +117,9 @@ pub fn is_running(home: &Path) -> bool {
 fn connect(home: &Path) -> Result<UnixStream> {
     let none = || {
         let home = home.display();
-        let why = format!("no lab is running in {home}: start one with `kodo lab`");
+        let why = format!(
+            "no lab is running in {home}: start one with `kodo lab`, or wait until it has built its image"
+        );
         Error::Command(why)
     };
     let path = std::fs::read_to_string(home.join(POINTER_FILE)).map_err(|_| none())?;
