@@ -31,13 +31,16 @@ pub(crate) struct Diff {
     /// Compare two files without reading their secrets, or the files of their services.
     #[arg(long, requires = "new")]
     without_secrets: bool,
+    /// The nodes are those of `kodo lab`: use its times.
+    #[arg(long, conflicts_with = "new")]
+    lab: bool,
 }
 
 pub(crate) fn run(args: &Diff, access: &NodeAccess) -> Result<u8, Error> {
     let differs = match &args.new {
         Some(new) => compare_files(&args.file, new, args)?,
         None => {
-            let apply_args = Apply { file: args.file.clone(), ..Apply::default() };
+            let apply_args = Apply { file: args.file.clone(), lab: args.lab, ..Apply::default() };
             apply::run(&apply_args, Mode::Diff { json: args.json }, access)?
         }
     };

@@ -25,6 +25,9 @@ impl LabSettings {
             )
             .hint("export KODO_NODE=$(kodo lab nodes)"));
         }
+        if !args.lab && token.is_some() && lab::slowed(&args.file).is_some() {
+            eprintln!("note: add --lab, unless the lab was started with --real-times");
+        }
         Ok((args.lab || token.is_some()).then_some(LabSettings { token, is_slowed: args.lab }))
     }
 
