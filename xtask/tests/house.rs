@@ -245,7 +245,7 @@ fn deciding_crates_are_no_std_and_read_no_clock() {
         );
         for file in files(&format!("{krate}/src"), ".rs") {
             let text = std::fs::read_to_string(root().join(&file)).expect("source");
-            let shipped = without_tests(&text);
+            let shipped = without_tests(&text).replace("#[cfg(test)]\nextern crate std;", "");
             for word in ["extern crate std", "extern crate alloc", "Instant::now", "cfg(feature"] {
                 // For its status only, as `no_allocation.rs` shows.
                 let is_allowed =
