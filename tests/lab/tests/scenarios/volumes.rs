@@ -352,11 +352,19 @@ fn wait_rebuilt(
 #[ignore = "long"]
 fn new_volume_is_mirrored_over_a_slow_link() {
     let scenario = Scenario::powered_off_with_memory(cluster(&[]), MEMORY_MB);
-    let delay = |faults: &mut Faults| faults.delay = Duration::from_millis(100);
-    scenario.lab.fault("crossover", &Direction::Both, delay).expect("a cable");
-    scenario.lab.power_on_all().expect("power");
+    scenario.nodes().iter().for_each(|node| shrink_disk(&scenario, node, SMALL_DISK_MB));
+    let set_delay = |delay| {
+        let change = |faults: &mut Faults| faults.delay = delay;
+        scenario.lab.fault("crossover", &Direction::Both, change).expect("a cable");
+    };
+    set_delay(Duration::from_millis(150));
+    // The node that comes later begins the handshake, and so completes it last.
+    scenario.lab.power_on("node1").expect("power");
+    scenario.wait_log("node1", "creating a new replica", JournalMark::default(), SOON);
+    scenario.lab.power_on("node2").expect("power");
     let active = scenario.wait_active(SOON);
-    scenario.wait_log(&active, "reconnecting to start a resync", JournalMark::default(), SOON);
+    scenario.wait_served_by(&active, SOON);
+    set_delay(Duration::ZERO);
     scenario.wait_settled();
     let kept = scenario.write_records(&active, 0..5);
     let (_, other) = scenario.wait_roles(SOON);

@@ -118,9 +118,10 @@ impl DrbdState {
         ["SyncSource", "SyncTarget"].contains(&self.replication.as_str())
     }
 
-    /// Whether the replicas are connected, and the other one gets neither writes nor a resync.
+    /// Whether this is the primary, and the connected replica gets neither writes nor a resync.
     pub(super) fn is_peer_left_behind(&self) -> bool {
-        self.replication == "Established" && self.disk == "UpToDate" && self.peer_is_old()
+        let is_ahead = self.disk == "UpToDate" && self.peer_disk == "Inconsistent";
+        self.is_primary() && self.replication == "Established" && is_ahead
     }
 
     /// Whether both replicas are connected and were never written to.

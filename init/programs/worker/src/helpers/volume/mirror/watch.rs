@@ -74,11 +74,10 @@ impl Mirror {
                     let _ = self.drbd.disconnect(&self.setup);
                 }
                 // DRBD stays in this state if a packet from the other node arrives after the first
-                // resync was skipped. Only a new connection makes it compare the replicas.
-                if self.state().replica.is_peer_left_behind() {
-                    self.volume.log(LogClass::INFO, "reconnecting to start a resync");
-                    // If this fails, it is repeated after the next interval.
-                    let _ = self.drbd.disconnect(&self.setup);
+                // resync was skipped. A new connection would take the replicas for equal.
+                let is_peer_left_behind = self.state().replica.is_peer_left_behind();
+                if is_peer_left_behind && let Err(why) = self.drbd.invalidate_peer() {
+                    self.volume.alert(&format!("the resync cannot be started: {why}"));
                 }
                 if !self.state().replica.is_standalone() {
                     continue;
