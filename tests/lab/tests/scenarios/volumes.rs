@@ -345,9 +345,7 @@ fn wait_rebuilt(
     )));
 }
 
-/// The start of each replica is zeroed in turn. No file system is created, the good replica serves,
-/// and the damaged one is rebuilt from it.
-/// The second node reports its blank replica after the first has declared both equal.
+/// The last packet of node2's handshake arrives long after node1 has found both replicas new.
 #[test]
 #[ignore = "long"]
 fn new_volume_is_mirrored_over_a_slow_link() {
@@ -373,6 +371,8 @@ fn new_volume_is_mirrored_over_a_slow_link() {
     scenario.end_unchecked();
 }
 
+/// The start of each replica is zeroed in turn. No file system is created, the good replica serves,
+/// and the damaged one is rebuilt from it.
 #[test]
 #[ignore = "long"]
 fn erased_replica_is_rebuilt() {

@@ -118,12 +118,6 @@ impl DrbdState {
         ["SyncSource", "SyncTarget"].contains(&self.replication.as_str())
     }
 
-    /// Whether this is the primary, and the connected replica gets neither writes nor a resync.
-    pub(super) fn is_peer_left_behind(&self) -> bool {
-        let is_ahead = self.disk == "UpToDate" && self.peer_disk == "Inconsistent";
-        self.is_primary() && self.replication == "Established" && is_ahead
-    }
-
     /// Whether both replicas are connected and were never written to.
     pub(super) fn both_new(&self) -> bool {
         let both = [&self.disk, &self.peer_disk].iter().all(|disk| *disk == "Inconsistent");

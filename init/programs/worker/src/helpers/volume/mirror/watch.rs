@@ -73,12 +73,7 @@ impl Mirror {
                     // This fails only if no attempt to connect is under way.
                     let _ = self.drbd.disconnect(&self.setup);
                 }
-                // DRBD stays in this state if a packet from the other node arrives after the first
-                // resync was skipped. A new connection would take the replicas for equal.
-                let is_peer_left_behind = self.state().replica.is_peer_left_behind();
-                if is_peer_left_behind && let Err(why) = self.drbd.invalidate_peer() {
-                    self.volume.alert(&format!("the resync cannot be started: {why}"));
-                }
+                self.skip_first_resync();
                 if !self.state().replica.is_standalone() {
                     continue;
                 }
@@ -96,7 +91,7 @@ impl Mirror {
     }
 
     /// Derives the replica's state from the kernel's events and the disk, and reacts to a failed
-    /// disk or to new replicas. Returns the time until the next update, if no event comes first.
+    /// disk. Returns the time until the next update, if no event comes first.
     fn update_state(&self, partition: &Path) -> Option<Duration> {
         let diskless = self.state().replica.is_diskless();
         // Without a lock: the disk may hang.
@@ -129,7 +124,6 @@ impl Mirror {
             && !state.replica.is_standalone()
             && !state.replica.is_primary()
             && !state.is_released;
-        let new = state.replica.both_new() && found.is_some_and(|found| found.new);
         // DRBD reports the failure of the other disk before it begins a new generation.
         let gets_ahead = state.replica.is_peer_diskless()
             && found.is_some_and(|metadata| metadata.earlier_id.is_none());
@@ -142,16 +136,6 @@ impl Mirror {
             && !state.replica.is_standalone();
         let is_resync_source = state.replica.is_source();
         drop(state);
-        if new && self.setup.first {
-            match self.drbd.skip_first_sync() {
-                Ok(()) => {
-                    self.volume.log(LogClass::INFO, "both replicas are new: no initial resync");
-                }
-                Err(why) => {
-                    self.volume.alert(&format!("the first resync cannot be skipped: {why}"));
-                }
-            }
-        }
         // If this fails, the next event repeats it.
         if must_hold_resync && self.drbd.disconnect(&self.setup).is_ok() {
             self.volume.alert(&format!(
@@ -171,6 +155,22 @@ impl Mirror {
             let _ = self.drbd.disconnect(&self.setup);
         }
         (!diskless).then_some(if settled { REPORT_INTERVAL } else { SETTLE_INTERVAL })
+    }
+
+    /// Declares two new replicas equal. Call it only after an interval without events: each node
+    /// repeats its state when it has connected. If that packet arrives after the declaration, DRBD
+    /// takes the other replica for inconsistent, and sends it neither writes nor a resync.
+    fn skip_first_resync(&self) {
+        let state = self.state();
+        let are_new = state.replica.both_new() && state.metadata.is_some_and(|found| found.new);
+        drop(state);
+        if !are_new || !self.setup.first {
+            return;
+        }
+        match self.drbd.skip_first_sync() {
+            Ok(()) => self.volume.log(LogClass::INFO, "both replicas are new: no initial resync"),
+            Err(why) => self.volume.alert(&format!("the first resync cannot be skipped: {why}")),
+        }
     }
 
     /// One failed read of a resync makes DRBD detach the disk, even if no file uses that sector.
