@@ -459,7 +459,15 @@ fn quoted(word: &String) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Path, parse, slowed};
+    use super::{Path, lock_home, parse, slowed};
+
+    #[test]
+    fn home_has_one_lab_at_a_time() {
+        let home = tempfile::tempdir().unwrap();
+        let _first = lock_home(home.path()).unwrap();
+        assert!(lock_home(home.path()).unwrap_err().to_string().contains("a lab is running"));
+        assert!(lock_home(&home.path().join("other")).is_ok());
+    }
 
     #[test]
     fn lab_timing_only_lengthens_the_deadtime() {
