@@ -364,6 +364,7 @@ fn new_volume_is_mirrored_over_a_slow_link() {
     scenario.wait_served_by(&active, SOON);
     set_delay(Duration::ZERO);
     scenario.wait_settled();
+    assert!(!scenario.has_logged(&active, "full resync", JournalMark::default()));
     let kept = scenario.write_records(&active, 0..5);
     let (_, other) = scenario.wait_roles(SOON);
     scenario.cut_power(&active, &other, SOON);

@@ -156,6 +156,11 @@ impl Drbd {
         run(SETUP, &["invalidate", &self.minor])
     }
 
+    /// Copies all of this replica over the other one, which is connected.
+    pub(super) fn invalidate_peer(&self) -> Result<(), String> {
+        run(SETUP, &["invalidate-remote", &self.minor])
+    }
+
     /// Moves the metadata to the end of a partition that has grown. The volume grows when both
     /// have.
     pub(super) fn resize(&self) -> Result<(), String> {

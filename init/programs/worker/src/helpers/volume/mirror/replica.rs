@@ -118,6 +118,12 @@ impl DrbdState {
         ["SyncSource", "SyncTarget"].contains(&self.replication.as_str())
     }
 
+    /// Whether this is the primary, and the connected replica gets neither writes nor a resync.
+    pub(super) fn is_peer_left_behind(&self) -> bool {
+        let is_ahead = self.disk == "UpToDate" && self.peer_disk == "Inconsistent";
+        self.is_primary() && self.replication == "Established" && is_ahead
+    }
+
     /// Whether both replicas are connected and were never written to.
     pub(super) fn both_new(&self) -> bool {
         let both = [&self.disk, &self.peer_disk].iter().all(|disk| *disk == "Inconsistent");
@@ -210,6 +216,20 @@ mod tests {
         assert!(replica.is_diskless() && replica.is_source());
         replica.apply_event("change peer-device peer-disk:UpToDate");
         assert!(!replica.is_source());
+    }
+
+    #[test]
+    fn peer_is_left_behind_only_by_a_primary_that_sends_it_nothing() {
+        let mut replica = DrbdState::default();
+        replica.apply_event("change device disk:UpToDate");
+        replica.apply_event("change peer-device replication:Established peer-disk:Inconsistent");
+        assert!(!replica.is_peer_left_behind());
+        replica.apply_event("change resource role:Primary");
+        assert!(replica.is_peer_left_behind());
+        replica.apply_event("change peer-device replication:SyncSource");
+        assert!(!replica.is_peer_left_behind());
+        replica.apply_event("change peer-device replication:Established peer-disk:UpToDate");
+        assert!(!replica.is_peer_left_behind());
     }
 
     #[test]

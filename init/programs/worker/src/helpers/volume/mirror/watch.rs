@@ -73,7 +73,7 @@ impl Mirror {
                     // This fails only if no attempt to connect is under way.
                     let _ = self.drbd.disconnect(&self.setup);
                 }
-                self.skip_first_resync();
+                self.start_replication();
                 if !self.state().replica.is_standalone() {
                     continue;
                 }
@@ -157,19 +157,25 @@ impl Mirror {
         (!diskless).then_some(if settled { REPORT_INTERVAL } else { SETTLE_INTERVAL })
     }
 
-    /// Declares two new replicas equal. Call it only after an interval without events: each node
-    /// repeats its state when it has connected. If that packet arrives after the declaration, DRBD
-    /// takes the other replica for inconsistent, and sends it neither writes nor a resync.
-    fn skip_first_resync(&self) {
+    /// Declares two new replicas equal. Call it only after an interval without events, because each
+    /// node repeats its state when it has connected. If that packet arrives after the declaration,
+    /// DRBD takes the other replica for inconsistent, and sends it no writes. Only a full resync
+    /// repairs that: a new connection would take the replicas for equal.
+    fn start_replication(&self) {
         let state = self.state();
         let are_new = state.replica.both_new() && state.metadata.is_some_and(|found| found.new);
+        let is_peer_left_behind = state.replica.is_peer_left_behind();
         drop(state);
-        if !are_new || !self.setup.first {
+        let started = if are_new && self.setup.first {
+            self.drbd.skip_first_sync().map(|()| "both replicas are new: no initial resync")
+        } else if is_peer_left_behind {
+            self.drbd.invalidate_peer().map(|()| "the other replica gets no writes: full resync")
+        } else {
             return;
-        }
-        match self.drbd.skip_first_sync() {
-            Ok(()) => self.volume.log(LogClass::INFO, "both replicas are new: no initial resync"),
-            Err(why) => self.volume.alert(&format!("the first resync cannot be skipped: {why}")),
+        };
+        match started {
+            Ok(text) => self.volume.log(LogClass::INFO, text),
+            Err(why) => self.volume.alert(&format!("replication cannot be started: {why}")),
         }
     }
 
