@@ -30,9 +30,13 @@ pub enum RunPermission {
 }
 
 impl Node {
-    /// Whether commands and jobs may run in a service's root on this node.
+    /// Whether commands and jobs may run in a service's root on this node. A service that only an
+    /// offered cluster file has is absent.
     #[must_use]
     pub fn presence(&self, service: ServiceId) -> RunPermission {
+        if self.resource_of(ResourceTarget::Service(service)).is_none() {
+            return RunPermission::Absent;
+        }
         let index = ServiceIndex(service.0);
         let is_unpromoted = |role| self.engine.resource(role) != RunState::Started;
         match self.supervisor.state(index) {

@@ -143,7 +143,7 @@ fn reload() {
 /// A new group starts, with files that no image contains. A changed group restarts, and the other
 /// group goes on.
 #[test]
-#[ignore = "long"]
+#[ignore = "boots machines, in CI"]
 fn reload_touches_only_what_it_names() {
     let scenario = start_pair(&[]);
     let active = scenario.wait_active(SOON);

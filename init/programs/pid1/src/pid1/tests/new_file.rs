@@ -206,17 +206,14 @@ fn change_of_only_service_files_is_activated_at_once() {
         );
     }
 
-    // A trial gets its verdict.
-    let candidate = TrialCandidate {
-        offer: 7,
-        id: ServiceId(0),
-        check: None,
-        versions: Vec::new(),
-        reloads: true,
-    };
-    fixture.pid1.try_service(kodo_processes::channel::memory::encode(&candidate).ok());
-    let last = core::iter::from_fn(|| next::<ToFiles>(&files)).last().map(|(message, _)| message);
-    assert_eq!(last, Some(ToFiles::Passed(7, ServiceId(0), Default::default())));
+    // A trial gets its verdict, also for a service that only the offered file has.
+    for id in [ServiceId(0), ServiceId(1)] {
+        let candidate =
+            TrialCandidate { offer: 7, id, check: None, versions: Vec::new(), reloads: true };
+        fixture.pid1.try_service(kodo_processes::channel::memory::encode(&candidate).ok());
+        let sent = core::iter::from_fn(|| next::<ToFiles>(&files)).map(|(message, _)| message);
+        assert_eq!(sent.last(), Some(ToFiles::Passed(7, id, Default::default())));
+    }
 }
 
 #[test]
