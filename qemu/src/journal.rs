@@ -115,9 +115,11 @@ impl Event {
         }
     }
 
-    /// Whether timelines show the event. Console lines that are not log lines have their own files.
+    /// Whether timelines show the event. Of the console lines that are not log lines, they show only
+    /// those that report a panic.
     pub fn is_in_timeline(&self) -> bool {
-        !matches!(self, Self::Console { .. })
+        let Self::Console { text, .. } = self else { return true };
+        text.contains("Kernel panic") || text.contains("panicked at")
     }
 
     /// The text, if the event is a console line of this node.

@@ -1,8 +1,8 @@
 //! The timeline: actions, the nodes' log lines, and observations of the client and on the cables,
 //! in one order.
 //!
-//! Owns the printed and the saved form. Leaves out console lines that are not log lines; the
-//! console files have them.
+//! Owns the printed and the saved form. Leaves out console lines that are neither log lines nor
+//! panics; the console files have them.
 
 use std::fmt;
 use std::path::Path;
@@ -90,6 +90,7 @@ mod tests {
             entry(1000, Event::Action { text: "power off node1".into() }),
             entry(1001, Event::PowerOff { node: node.clone(), why: "no current".into() }),
             entry(1002, Event::Console { node: node.clone(), text: "noise".into() }),
+            entry(998, Event::Console { node: node.clone(), text: "Kernel panic - a bug".into() }),
             entry(
                 3100,
                 Event::Log {
@@ -107,7 +108,8 @@ mod tests {
             lines,
             [
                 "     0.995      +0  client    no answer any more; node1's was the last",
-                "     1.000      +5  lab       power off node1",
+                "     0.998      +3  node1     | Kernel panic - a bug",
+                "     1.000      +2  lab       power off node1",
                 "     1.001      +1  node1     off: no current",
                 "     3.100   +2099  node2     ALERT www: taking over from node1 [9.500]",
             ]
@@ -116,8 +118,8 @@ mod tests {
         timeline.save(dir.path()).unwrap();
         let json = std::fs::read_to_string(dir.path().join("timeline.json")).unwrap();
         let json: serde_json::Value = serde_json::from_str(&json).unwrap();
-        assert_eq!(json[3]["event"], "log");
-        assert_eq!(json[3]["ms"], 3100.0);
+        assert_eq!(json[4]["event"], "log");
+        assert_eq!(json[4]["ms"], 3100.0);
         assert_eq!(timeline.last(1).entries().len(), 1);
     }
 }
