@@ -232,7 +232,8 @@ fn starved() {
     let (active, standby) = scenario.wait_roles(SOON);
     let first = scenario.now();
     get_from_node(&scenario, &active, "/bomb");
-    scenario.wait_log(&active, "web: runs again", first, SOON);
+    // Many threads count as busy for 10 s of processor time, and the service has half a processor.
+    scenario.wait_log(&active, "web: runs again", first, Duration::from_secs(20) + SOON);
     scenario.wait_served_by(&active, SOON);
     println!("starved: outage by forks {:?}", scenario.outage(first));
     scenario.wait_settled();

@@ -179,22 +179,25 @@ fn traffic(before: &CounterSample, after: &CounterSample) -> ConnectionCounts {
     count
 }
 
-/// Whether a service whose workers were all taken has since let clients go, and accepted others in
-/// their place. That may be the only trace of its answers, because a proxy resets each connection
-/// that it has finished with.
+/// Whether a service whose workers were all taken has since let clients go, accepted others in
+/// their place, and begun to read a request. That may be the only trace of its answers, because a
+/// proxy resets each connection that it has finished with. Accepting alone proves nothing: a hung
+/// server may still do that, while its clients give up.
 pub(super) fn has_replaced_clients(before: &CounterSample, after: &CounterSample) -> bool {
-    let is_held = |socket: &&Socket| socket.user.is_some();
     let has_queue = |sample: &CounterSample| {
         sample
             .connections
             .iter()
             .any(|socket| socket.user.is_none() && socket.state != State::Closed)
     };
-    let is_new = |socket: &Socket| before.find(socket.cookie).filter(is_held).is_none();
+    let any_became = |is: fn(&Socket) -> bool| {
+        after.connections.iter().any(|new| is(new) && !before.find(new.cookie).is_some_and(is))
+    };
     has_queue(before)
         && has_queue(after)
         && after.accepted_count() <= before.accepted_count()
-        && after.connections.iter().filter(is_held).any(is_new)
+        && any_became(|socket| socket.user.is_some())
+        && any_became(|socket| socket.read > 0)
 }
 
 /// Decides from two samples why a service has failed its health check with this symptom.
@@ -390,9 +393,10 @@ mod tests {
 
     #[test]
     fn full_server_that_replaces_a_client_does_not_spin() {
-        for (lets_go, expected) in [
-            (false, ServiceDiagnosis::Spinning),
-            (true, ServiceDiagnosis::Serving { connections: 10 }),
+        for (lets_go, reads, expected) in [
+            (false, true, ServiceDiagnosis::Spinning),
+            (true, false, ServiceDiagnosis::Spinning),
+            (true, true, ServiceDiagnosis::Serving { connections: 10 }),
         ] {
             let mut server = Server::new();
             server.clients.push(TcpStream::connect(server.listener.local_addr().unwrap()).unwrap());
@@ -403,7 +407,11 @@ mod tests {
                 server.clients.remove(0).peek(&mut [0]).unwrap();
                 server.accepted.remove(0).read(&mut [0]).unwrap_err();
             }
-            server.accepted.push(server.listener.accept().unwrap().0);
+            let (mut next, _) = server.listener.accept().unwrap();
+            if reads {
+                server.clients.iter_mut().for_each(|client| client.write_all(b"?").unwrap());
+                next.read_exact(&mut [0]).unwrap();
+            }
             let after =
                 CounterSample { at: SECOND, used: SECOND, ..server.sample(ThreadActivity::Runs) };
             assert_eq!(diagnose(ProbeSymptom::Silent, &before, &after, SPIN_TIME), expected);
