@@ -425,12 +425,23 @@ fn status_with_server(state: &str) -> String {
     HEALTHY.replace("healthy", "degraded").replace("\"nodes\"", &(all + "\"nodes\""))
 }
 
+/// The same status from the node that runs their group.
+fn active_with_server(state: &str) -> String {
+    let group = r#""groups": [{"name": "www", "holder": "node1", "epoch": 1, "state": "started",
+        "failures": 0, "members": []}]"#;
+    status_with_server(state).replace(r#""groups": []"#, group)
+}
+
 #[test]
 fn balancer_drain_waits_while_a_proxy_uses_the_server() {
-    let half = status_with_server("drained");
-    let node =
-        MockNode::new(&[(200, DONE), (200, &half), (200, &half.replace("\"up\"", "\"drained\""))]);
-    let output = kodo(&node.address, &["balancer", "drain", "10.1.0.21"]);
+    let half = active_with_server("drained");
+    let before = active_with_server("up");
+    let after = half.replace("\"up\"", "\"drained\"");
+    let node = MockNode::new(&[(200, &before), (200, DONE), (200, &half), (200, &after)]);
+    // The standby answers first, and runs no proxy.
+    let standby = MockNode::new(&[(200, HEALTHY), (200, HEALTHY)]);
+    let output =
+        kodo(&format!("{},{}", standby.address, node.address), &["balancer", "drain", "10.1.0.21"]);
     assert!(
         err(&output).contains("waiting for the change of 10.1.0.21:80 in site.1"),
         "{}",
@@ -443,8 +454,8 @@ fn balancer_drain_waits_while_a_proxy_uses_the_server() {
 
 #[test]
 fn enabling_an_address_enables_each_of_its_ports() {
-    let before = status_with_server("drained");
-    let after = status_with_server("up");
+    let before = active_with_server("drained");
+    let after = active_with_server("up");
     let node = MockNode::new(&[(200, &before), (200, DONE), (200, DONE), (200, &after)]);
     assert_eq!(code(&kodo(&node.address, &["balancer", "enable", "10.1.0.21"])), 0);
     let bodies = [(); 3].map(|()| node.next_request().1);

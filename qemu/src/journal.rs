@@ -115,8 +115,8 @@ impl Event {
         }
     }
 
-    /// Whether timelines show the event. Of the console lines that are not log lines, they show only
-    /// those that report a panic.
+    /// Whether timelines show the event. Of the console lines that are not log lines, they show
+    /// only those that report a panic.
     pub fn is_in_timeline(&self) -> bool {
         let Self::Console { text, .. } = self else { return true };
         text.contains("Kernel panic") || text.contains("panicked at")

@@ -42,25 +42,13 @@ pub(crate) enum Action {
 }
 
 pub(crate) fn run(action: Option<Action>, access: &NodeAccess) -> Result<(), Error> {
-    let client = access.client_for_any_node()?;
     let (server, on) = match action {
         Some(Action::Drain { server }) => (server, true),
         Some(Action::Enable { server }) => (server, false),
         None => {
-            // Only the active node counts a proxy's connections.
-            let first = client.status()?;
-            let runs_balancer = |status: &Status| {
-                let mut held = status.groups.iter().filter(|group| group.is_on(&status.node));
-                held.any(|group| {
-                    status.balancers.iter().any(|balancer| balancer.group == group.name)
-                })
-            };
-            let active = access
-                .client_for_each_node()?
-                .filter(|_| !runs_balancer(&first))
-                .filter_map(|(node, _)| node.status().ok())
-                .find(runs_balancer);
-            let status = active.unwrap_or(first);
+            let (_, status) = active_node(access, |status| {
+                status.balancers.iter().any(|balancer| is_active(status, balancer))
+            })?;
             if status.balancers.is_empty() {
                 return print(&format!(
                     "{} runs no balancer and no proxy with servers. If the cluster file has one, `kodo status` says why.\n",
@@ -70,8 +58,11 @@ pub(crate) fn run(action: Option<Action>, access: &NodeAccess) -> Result<(), Err
             return print(&format!("BALANCERS on {}\n{}", status.node, show(&status)));
         }
     };
+    let (client, status) = active_node(access, |status| {
+        matching_servers(status, &server).any(|(balancer, _)| is_active(status, balancer))
+    })?;
     if !on {
-        for server in drained_ports(&client.status()?, &server) {
+        for server in drained_ports(&status, &server) {
             client.order(&OperatorCommand::Drain { server, on })?;
         }
     }
@@ -79,6 +70,27 @@ pub(crate) fn run(action: Option<Action>, access: &NodeAccess) -> Result<(), Err
         format!("{server} is {} in all balancers", if on { "drained" } else { "enabled" });
     order::send(&client, &OperatorCommand::Drain { server: server.clone(), on }, &message)?;
     await_drain_state(&client, &server, on)
+}
+
+/// The node whose status is `wanted`, or else the first that answers. A standby may not run the
+/// proxy, and does not count its connections.
+fn active_node(
+    access: &NodeAccess,
+    wanted: impl Fn(&Status) -> bool,
+) -> Result<(Client, Status), Error> {
+    let client = access.client_for_any_node()?;
+    let first = client.status()?;
+    let active = access
+        .client_for_each_node()?
+        .filter(|_| !wanted(&first))
+        .filter_map(|(node, _)| node.status().ok().map(|status| (node, status)))
+        .find(|(_, status)| wanted(status));
+    Ok(active.unwrap_or((client, first)))
+}
+
+/// Whether the balancer's group runs on the node that gave this status.
+fn is_active(status: &Status, balancer: &Balancer) -> bool {
+    status.groups.iter().any(|group| group.name == balancer.group && group.is_on(&status.node))
 }
 
 /// The regular servers that an address means, with or without a port, each with its balancer.
@@ -135,9 +147,9 @@ fn await_drain_state(client: &Client, server: &str, drained: bool) -> Result<(),
     let all = || matching_servers(&status, server);
     if drained && all().next().is_none() {
         return Err(Error::refused(
-            "the drain is ordered, but no proxy runs on the node that answered",
+            "the drain is ordered, but the proxy runs on no node that answered",
         )
-        .hint("kodo balancer, on the active node"));
+        .hint("kodo status"));
     }
     print(&table(
         all().map(|(balancer, server)| [vec![balancer.name.clone()], row(server)].concat()),
