@@ -463,6 +463,20 @@ fn enabling_an_address_enables_each_of_its_ports() {
 }
 
 #[test]
+fn drain_and_enable_report_a_server_that_no_node_shows() {
+    let run = |action| {
+        let standby = MockNode::new(&[(200, HEALTHY), (200, HEALTHY), (200, DONE), (200, HEALTHY)]);
+        kodo(&standby.address, &["balancer", action, "10.1.0.21"])
+    };
+    let drain = run("drain");
+    assert_eq!(code(&drain), 1);
+    assert!(err(&drain).contains("the proxy runs on no node that answered"), "{}", err(&drain));
+    let enable = run("enable");
+    assert_eq!(code(&enable), 0);
+    assert!(out(&enable).contains("with 10.1.0.21, so it may get no clients"), "{}", out(&enable));
+}
+
+#[test]
 fn a_balancer_without_a_server_is_critical() {
     for (state, expected) in [("up", 1), ("down", 2), ("drained", 2)] {
         let node = MockNode::new(&[(200, &status_with_server(state))]);

@@ -145,11 +145,18 @@ fn await_drain_state(client: &Client, server: &str, drained: bool) -> Result<(),
     let hint = "kodo balancer; a server that was drained without a port is enabled without one";
     let status = status.map_err(|why| Error::refused(format!("gave up: {why}")).hint(hint))?;
     let all = || matching_servers(&status, server);
-    if drained && all().next().is_none() {
-        return Err(Error::refused(
-            "the drain is ordered, but the proxy runs on no node that answered",
-        )
-        .hint("kodo status"));
+    if all().next().is_none() {
+        if drained {
+            return Err(Error::refused(
+                "the drain is ordered, but the proxy runs on no node that answered",
+            )
+            .hint("kodo status"));
+        }
+        // Not an error: this also clears the drain of a server that the file no longer has.
+        return print(&format!(
+            "warning: no node that answered runs a balancer or proxy with {server}, so it may get \
+             no clients. `kodo balancer` lists the servers.\n"
+        ));
     }
     print(&table(
         all().map(|(balancer, server)| [vec![balancer.name.clone()], row(server)].concat()),
