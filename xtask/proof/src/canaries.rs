@@ -176,7 +176,8 @@ fn run_detector(
         .stderr(Stdio::inherit())
         .output()?;
     if !output.status.success() {
-        return Err(format!("the tree with {} does not build", canary.name).into());
+        // A verdict, so that one outdated patch does not hide the results of the others.
+        return Ok("the patched tree does not build, or its detector has crashed".into());
     }
     let text = String::from_utf8_lossy(&output.stdout);
     Ok(text.lines().last().unwrap_or_default().to_owned())
