@@ -482,6 +482,18 @@ fn an_operator_can_replace_his_own_token() {
 }
 
 #[test]
+fn interrupted_change_is_finished_through_the_node_that_missed_it() {
+    let [one, two] = pair();
+    let text = example().replace("failback = \"manual\"", "failback = \"auto\"");
+    one.state.lock().unwrap().running = cluster(&text);
+    let (code, printed) =
+        kodo(&[&one, &two], &["apply", "--yes"], &write_temp_file("missed.toml", &text));
+    assert_eq!(code, 0, "{printed}");
+    assert!(!one.take_requests().contains(&"/v1/file/adopt".to_owned()));
+    assert_eq!(two.file_hash(), cluster(&text).file_hash());
+}
+
+#[test]
 fn a_changed_page_reaches_the_nodes_and_is_served_without_a_switch() {
     let [one, two] = pair();
     let text = example().replace("# files = \"site\"", "files = \"pages\"");

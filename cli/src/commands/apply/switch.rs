@@ -53,7 +53,8 @@ pub(super) fn run(
 
     on_interrupt("The change may be active already. Run the same command again to finish it.");
     // If only the services' files differ, the nodes serve them at once and need no agreement.
-    let has_new_file = nodes.found.iter().any(|node| node.status.file != *hash);
+    let behind = || nodes.found.iter().filter(|node| node.status.file != *hash);
+    let has_new_file = behind().next().is_some();
     let step = if has_new_file { ApplyStep::Stage } else { ApplyStep::Serve };
     send_to_all(&nodes.found, sealed, step).inspect_err(|_| cancel())?;
     if !nodes.accept_manifests()
@@ -62,7 +63,9 @@ pub(super) fn run(
         say("The new `files` were not tested: a node runs an earlier release.\n");
     }
     if has_new_file {
-        match nodes.found[0].client.order(&OperatorCommand::Adopt { hash: hash.clone() }) {
+        // A node that runs the file already refuses the command while a member runs another one.
+        let receiver = behind().find(|node| node.status.view.is_some()).unwrap_or(&nodes.found[0]);
+        match receiver.client.order(&OperatorCommand::Adopt { hash: hash.clone() }) {
             // The command may have arrived. The nodes' status shows whether it did.
             Ok(_) | Err(RequestError::Uncertain(..)) => {}
             Err(RequestError::Refused(place, error)) => {
