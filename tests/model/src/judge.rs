@@ -3,9 +3,11 @@
 //! Owns the history that this needs. It uses only what an engine reports through its public
 //! functions.
 
+use kodo_engine::limits;
 use kodo_engine::surface::RunState;
 
-use crate::setting::{GROUP, ModelConfig, NODES, Policy, TICK};
+use crate::replicas::ReplicaPair;
+use crate::setting::{GROUP, ModelConfig, NODES, Policy, TICK, nanos};
 use crate::state::{Node, State, digest};
 
 /// The violations that the model checker looks for. Each breaks a promise of the product.
@@ -143,6 +145,8 @@ pub(crate) struct SafetyChecker {
     partitioned_until: u64,
     /// Since when there is no fault in the world.
     pub(crate) fault_free_since: Option<u64>,
+    /// A node has refused its rebooted peer as a duplicate, and the cluster has not settled since.
+    pub(crate) has_refused_peer: bool,
     /// Number of ticks in a row in which the cluster was converged, and nothing changed.
     pub(crate) stable_ticks: u8,
     state_digest: u64,
@@ -171,6 +175,7 @@ impl SafetyChecker {
             records: [record; NODES],
             partitioned_until: 0,
             fault_free_since: None,
+            has_refused_peer: false,
             stable_ticks: 0,
             state_digest: 0,
             marks: 0,
@@ -343,9 +348,22 @@ impl SafetyChecker {
         }
     }
 
+    /// How long the cluster may be unsettled without a fault. Two waits of the engine are longer
+    /// than [`SETTLE_TICKS`], and each counts only in the state that protocol.md gives for it.
+    fn settling_time(&self, replicas: Option<&ReplicaPair>, setting: &ModelConfig) -> u64 {
+        let mut time = SETTLE_TICKS * TICK;
+        if replicas.is_some_and(ReplicaPair::has_frozen_replaced_primary) {
+            time += nanos(limits::RECONNECT);
+        }
+        if self.has_refused_peer {
+            time += nanos(limits::BACKOFF * setting.timing().deadtime);
+        }
+        time
+    }
+
     /// Updates the history at the end of a tick.
     pub(crate) fn end_tick(state: &mut State, is_fault_free: bool, setting: &ModelConfig) {
-        let State { now, nodes, judge, resizing, .. } = state;
+        let State { now, nodes, judge, resizing, replicas, .. } = state;
         let members = resizing.map_or(nodes.len(), crate::resize::Resizing::members);
         for (n, node) in nodes.iter().enumerate() {
             let Some(instance) = &node.instance else { continue };
@@ -369,8 +387,9 @@ impl SafetyChecker {
             None => Some(*now),
             since => since,
         };
-        let overdue =
-            judge.fault_free_since.is_some_and(|since| *now >= since + SETTLE_TICKS * TICK);
+        judge.has_refused_peer &= !is_stable;
+        let bound = judge.settling_time(replicas.as_ref(), setting);
+        let overdue = judge.fault_free_since.is_some_and(|since| *now >= since + bound);
         if overdue && judge.stable_ticks == 0 {
             judge.record_violation(BrokenPromise::NeverSettled);
         }

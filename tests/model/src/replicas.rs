@@ -117,6 +117,11 @@ impl ReplicaPair {
     pub(crate) fn is_overtaken(&self, n: usize) -> bool {
         self.replicas.get(n).is_some_and(|replica| replica.is_overtaken)
     }
+
+    /// Whether a node cannot unmount, and so holds up the other one, which has begun to take over.
+    pub(crate) fn has_frozen_replaced_primary(&self) -> bool {
+        self.replicas.iter().any(|replica| replica.role == DrbdRole::Frozen && replica.is_overtaken)
+    }
 }
 
 impl World<'_> {

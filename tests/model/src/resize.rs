@@ -4,6 +4,7 @@
 //! The operator acts at the beginning of a tick, by what the nodes run, and so repeats what a fault
 //! undid. Reboots are hard resets, and a removed machine stays switched on.
 
+use kodo_engine::NodeId;
 use kodo_engine::config::{Config, SplitBrain};
 use kodo_engine::surface::Command;
 
@@ -160,7 +161,11 @@ impl World<'_> {
         } else if with(old).is_some() {
             if view.members.iter().all(|member| self.state.nodes[member.index()].is_running()) {
                 view.members.iter().for_each(|member| self.stage(member.index(), new));
-                self.send_command(view.coordinator.index(), Command::Adopt(new as u64));
+                // As in `kodo apply`, the command goes to a member that does not run the file yet.
+                let mut members = view.members.iter().map(NodeId::index);
+                if let Some(n) = members.find(|n| self.runs_file(*n, old)) {
+                    self.send_command(n, Command::Adopt(new as u64));
+                }
             }
         } else if let (Resize::Shrink, Some(n)) = (direction, with(ClusterFile::Transitional)) {
             if self.state.nodes[LAST].is_running() && self.engine(LAST).view() == Some(view) {

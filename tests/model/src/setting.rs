@@ -269,7 +269,7 @@ impl ModelConfig {
         }
     }
 
-    fn timing(&self) -> Timing {
+    pub(crate) fn timing(&self) -> Timing {
         let (warntime, deadtime) = match self.lease_length {
             LeaseLength::Roomy => (TICK * 5 / 2, TICK * 4),
             LeaseLength::Prompt => (TICK * 3 / 2, TICK * 43 / 20),

@@ -10,8 +10,8 @@ use crate::setting::ModelConfig;
 use crate::state::State;
 use crate::world;
 
-/// Ticks that a replay may take beyond the given moves.
-const EXTRA_TICKS: usize = 100;
+/// Ticks that a replay may take beyond the given moves: more than any cluster may need to settle.
+const EXTRA_TICKS: usize = 250;
 
 /// The shortest history found that still breaks the same promise.
 #[must_use]

@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use kodo_engine::claims::TenureState;
-use kodo_engine::surface::{Command, Effect, Event};
+use kodo_engine::surface::{Command, Effect, Event, RejectReason};
 use kodo_engine::witness::{Codec, WitnessVerdict};
 use kodo_engine::{Engine, NodeId, PathId, ResourceId};
 
@@ -241,6 +241,10 @@ impl World<'_> {
                         self.log(n, || format!("hears node{}", from + 1));
                     }
                     Some(Err(reject)) => {
+                        // Only a node with an old replica cannot go on alone, which ends the
+                        // refusal sooner.
+                        self.state.judge.has_refused_peer |=
+                            reject == RejectReason::Twin && self.setting.mirrored;
                         self.log(n, || format!("rejects node{}: {reject:?}", from + 1));
                     }
                     None => {}
