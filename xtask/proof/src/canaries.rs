@@ -47,6 +47,10 @@ pub(crate) fn run(detector: Detector, names: &[String], jobs: usize) -> Result {
     canaries.retain(|canary| names.is_empty() || names.contains(&canary.name));
     let home = target().join("canaries");
     let tree = home.join("tree");
+    // Two runs would apply their patches to the same copy.
+    std::fs::create_dir_all(&home)?;
+    let lock = std::fs::File::create(home.join("lock"))?;
+    lock.try_lock().map_err(|_| "another run of the canaries is under way")?;
     let mut survivors = Vec::new();
     for canary in &canaries {
         copy_tree(&tree)?;
