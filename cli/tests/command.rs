@@ -463,6 +463,21 @@ fn enabling_an_address_enables_each_of_its_ports() {
 }
 
 #[test]
+fn enable_reaches_a_port_that_only_the_proxy_of_another_node_has() {
+    let up = active_with_server("up");
+    let on_8080 = |state| active_with_server(state).replace(":80\"", ":8080\"");
+    let first = MockNode::new(&[(200, &up), (200, DONE), (200, DONE), (200, &up)]);
+    let drained = on_8080("drained");
+    let second = MockNode::new(&[(200, &drained), (200, &drained), (200, &on_8080("up"))]);
+    let nodes = format!("{},{}", first.address, second.address);
+    let output = kodo(&nodes, &["balancer", "enable", "10.1.0.21"]);
+    assert_eq!(code(&output), 0, "{}", err(&output));
+    assert!(err(&output).contains("waiting for the change of 10.1.0.21:8080"), "{}", err(&output));
+    let bodies = [(); 2].map(|()| first.next_request().1);
+    assert!(bodies[1].contains("\"10.1.0.21:8080\""), "{bodies:?}");
+}
+
+#[test]
 fn drain_and_enable_report_a_server_that_no_node_shows() {
     let run = |action| {
         let standby = MockNode::new(&[(200, HEALTHY), (200, HEALTHY), (200, DONE), (200, HEALTHY)]);

@@ -46,46 +46,58 @@ pub(crate) fn run(action: Option<Action>, access: &NodeAccess) -> Result<(), Err
         Some(Action::Drain { server }) => (server, true),
         Some(Action::Enable { server }) => (server, false),
         None => {
-            let (_, status) = active_node(access, |status| {
+            let nodes = active_nodes(access, |status| {
                 status.balancers.iter().any(|balancer| is_active(status, balancer))
             })?;
+            let (_, status) = &nodes[0];
             if status.balancers.is_empty() {
                 return print(&format!(
                     "{} runs no balancer and no proxy with servers. If the cluster file has one, `kodo status` says why.\n",
                     status.node
                 ));
             }
-            return print(&format!("BALANCERS on {}\n{}", status.node, show(&status)));
+            return print(&format!("BALANCERS on {}\n{}", status.node, show(status)));
         }
     };
-    let (client, status) = active_node(access, |status| {
+    let nodes = active_nodes(access, |status| {
         matching_servers(status, &server).any(|(balancer, _)| is_active(status, balancer))
     })?;
+    let (first, _) = &nodes[0];
     if !on {
-        for server in drained_ports(&status, &server) {
-            client.order(&OperatorCommand::Drain { server, on })?;
+        let ports = nodes.iter().flat_map(|(_, status)| drained_ports(status, &server));
+        for server in ports.collect::<BTreeSet<_>>() {
+            first.order(&OperatorCommand::Drain { server, on })?;
         }
     }
     let message =
         format!("{server} is {} in all balancers", if on { "drained" } else { "enabled" });
-    order::send(&client, &OperatorCommand::Drain { server: server.clone(), on }, &message)?;
-    await_drain_state(&client, &server, on)
+    order::send(first, &OperatorCommand::Drain { server: server.clone(), on }, &message)?;
+    for (client, status) in &nodes {
+        if nodes.len() > 1 {
+            print(&format!("on {}:\n", status.node))?;
+        }
+        await_drain_state(client, &server, on)?;
+    }
+    Ok(())
 }
 
-/// The node whose status is `wanted`, or else the first that answers. A standby may not run the
-/// proxy, and does not count its connections.
-fn active_node(
+/// The nodes whose status is `wanted`, or else the first that answers; never none. A standby may
+/// not run the proxy, and does not count its connections.
+fn active_nodes(
     access: &NodeAccess,
     wanted: impl Fn(&Status) -> bool,
-) -> Result<(Client, Status), Error> {
-    let client = access.client_for_any_node()?;
-    let first = client.status()?;
-    let active = access
+) -> Result<Vec<(Client, Status)>, Error> {
+    let active: Vec<_> = access
         .client_for_each_node()?
-        .filter(|_| !wanted(&first))
         .filter_map(|(node, _)| node.status().ok().map(|status| (node, status)))
-        .find(|(_, status)| wanted(status));
-    Ok(active.unwrap_or((client, first)))
+        .filter(|(_, status)| wanted(status))
+        .collect();
+    if !active.is_empty() {
+        return Ok(active);
+    }
+    let client = access.client_for_any_node()?;
+    let status = client.status()?;
+    Ok(vec![(client, status)])
 }
 
 /// Whether the balancer's group runs on the node that gave this status.
