@@ -28,6 +28,8 @@ struct State {
     serves: Option<Digests>,
     /// If set, the node refuses every file for this reason.
     refuses: Option<&'static str>,
+    /// It switches without the command, and refuses that because a third node has not switched.
+    switches_early: bool,
     requests: Vec<String>,
     /// Absent in a release that takes only whole directories.
     files: Option<FileReceiver>,
@@ -97,6 +99,7 @@ impl MockNode {
             staged: None,
             serves: None,
             refuses: None,
+            switches_early: false,
             requests: Vec::new(),
             files: None,
         }));
@@ -141,7 +144,11 @@ fn serve(request: Request, state: &mut State) -> Response {
         "/v1/file/adopt" => {
             // Real nodes agree with each other; this one switches alone.
             state.running = state.staged.take().unwrap();
-            (200, r#"{"nodes":2,"of":2,"forgotten_by":""}"#.to_owned())
+            if state.switches_early {
+                (409, r#"{"code":"files-differ","error":"the files differ","hint":""}"#.to_owned())
+            } else {
+                (200, r#"{"nodes":2,"of":2,"forgotten_by":""}"#.to_owned())
+            }
         }
         other => panic!("{other}"),
     };
@@ -483,14 +490,17 @@ fn an_operator_can_replace_his_own_token() {
 
 #[test]
 fn interrupted_change_is_finished_through_the_node_that_missed_it() {
-    let [one, two] = pair();
     let text = example().replace("failback = \"manual\"", "failback = \"auto\"");
-    one.state.lock().unwrap().running = cluster(&text);
-    let (code, printed) =
-        kodo(&[&one, &two], &["apply", "--yes"], &write_temp_file("missed.toml", &text));
-    assert_eq!(code, 0, "{printed}");
-    assert!(!one.take_requests().contains(&"/v1/file/adopt".to_owned()));
-    assert_eq!(two.file_hash(), cluster(&text).file_hash());
+    let file = write_temp_file("missed.toml", &text);
+    for switches_early in [false, true] {
+        let [one, two] = pair();
+        one.state.lock().unwrap().running = cluster(&text);
+        two.state.lock().unwrap().switches_early = switches_early;
+        let (code, printed) = kodo(&[&one, &two], &["apply", "--yes"], &file);
+        assert_eq!(code, 0, "{printed}");
+        assert!(!one.take_requests().contains(&"/v1/file/adopt".to_owned()));
+        assert_eq!(two.file_hash(), cluster(&text).file_hash());
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_api::{Install, OperatorCommand, Status};
+use kodo_api::{ErrorCode, Install, OperatorCommand, Status};
 use kodo_config::Cluster;
 use kodo_config::words::and;
 
@@ -68,6 +68,10 @@ pub(super) fn run(
         match receiver.client.order(&OperatorCommand::Adopt { hash: hash.clone() }) {
             // The command may have arrived. The nodes' status shows whether it did.
             Ok(_) | Err(RequestError::Uncertain(..)) => {}
+            // If the view runs the file already, each node switches as soon as it has staged it.
+            Err(RequestError::Refused(_, error))
+                if error.code == Some(ErrorCode::FilesDiffer)
+                    && behind().count() < nodes.found.len() => {}
             Err(RequestError::Refused(place, error)) => {
                 cancel();
                 let text = format!("{place} refused: {}; nothing was changed", error.error);
