@@ -295,6 +295,7 @@ fn connect(disks: &mut ReplicaPair) {
         replica.is_going_alone = false;
         if replica.role == DrbdRole::Frozen {
             replica.role = DrbdRole::Primary;
+            replica.is_overtaken = false;
         }
         replica.flag = match source {
             None => replica.flag,

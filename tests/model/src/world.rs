@@ -241,10 +241,12 @@ impl World<'_> {
                         self.log(n, || format!("hears node{}", from + 1));
                     }
                     Some(Err(reject)) => {
-                        // Only a node with an old replica cannot go on alone, which ends the
-                        // refusal sooner.
-                        self.state.judge.has_refused_peer |=
-                            reject == RejectReason::Twin && self.setting.mirrored;
+                        // Only a pause excuses the refusal. Without an old replica, the node goes
+                        // on alone and so ends it sooner. With a voter, no timer ends it.
+                        self.state.judge.has_refused_peer |= reject == RejectReason::Twin
+                            && self.state.nodes[n].paused_for > 0
+                            && self.setting.mirrored
+                            && self.setting.policy != Policy::Quorum;
                         self.log(n, || format!("rejects node{}: {reject:?}", from + 1));
                     }
                     None => {}
