@@ -225,6 +225,10 @@ impl Engine {
     pub fn handle_ping(&mut self, now: Now, sent: Now) {
         self.begin_input(now);
         self.detection.flood.handle_answer(now);
+        // A late answer proves that the port sends, even if no other node can confirm that.
+        if now >= sent + limits::MISSED * self.config.timing.deadtime {
+            self.detection.flood.confirm_sending(now, sent);
+        }
         if sent <= now && self.lease.ping.is_none_or(|newest| sent > newest) {
             let max_gap = self.max_ping_gap();
             self.lease.note_ping_answer(sent, max_gap);

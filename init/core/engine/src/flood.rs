@@ -13,8 +13,8 @@ pub(crate) struct FloodEvidence {
     /// When a frame last got through, which shows that the port is only congested. This time stops
     /// advancing if the gateway is lost.
     last_frame_at: Now,
-    /// When other nodes last confirmed that this node's frames arrive, while its pings had long
-    /// gone unanswered.
+    /// When other nodes or a late ping reply last confirmed that this node's frames arrive, while
+    /// its pings had long gone unanswered.
     sent_at: Option<Now>,
 }
 
@@ -37,8 +37,8 @@ impl FloodEvidence {
         }
     }
 
-    /// Records that this node's frames reach the other nodes. This counts only if a flood was
-    /// reported after `pinged_at`, when the last answered ping was sent.
+    /// Records that this node's frames arrive. This counts only if a flood was reported after
+    /// `pinged_at`, when the last answered ping was sent.
     pub(crate) fn confirm_sending(&mut self, now: Now, pinged_at: Now) {
         if self.reported_at > Some(pinged_at) {
             self.sent_at = Some(now);
