@@ -140,6 +140,9 @@ impl World {
         if now >= deploy.next_at
             && let Some(&(id, step)) = deploy.due.last()
         {
+            if !up.contains(&id) {
+                return self.fail_deploy();
+            }
             deploy.next_at = FOREVER;
             requests.push((id, step));
         }
