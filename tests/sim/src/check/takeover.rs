@@ -122,6 +122,11 @@ impl TakeoverChecker {
         group: usize,
         observations: &Observations<'_>,
     ) -> Finding {
+        // As for promise 1: the survivors' lease does not end, so no wait would help a node that
+        // was declared dead and loses them again. See "What cannot be promised" in split-brain.md.
+        if observations.declared_dead.has(id) {
+            return None;
+        }
         let me = &observations.machines[id];
         let others = (0..observations.machines.len()).filter(|other| *other != id);
         for other in others.filter(|other| !observations.declared_dead.has(*other)) {
