@@ -42,13 +42,6 @@ impl Clock {
         self.since + duration((wanted * MILLION + rate - 1) / rate)
     }
 
-    /// A duration of this clock in world time, rounded up.
-    #[must_use]
-    pub fn world_duration(&self, local: Duration) -> Duration {
-        let rate = MILLION + i128::from(self.ppm);
-        duration((nanos(local) * MILLION + rate - 1) / rate)
-    }
-
     /// Stops the clock of a paused machine.
     pub fn stop(&mut self, now: At) {
         self.local = self.local(now);
