@@ -275,6 +275,9 @@ impl World {
             if *epoch.get_or_insert(view.epoch) != view.epoch {
                 return Err(format!("{} is in another view than node1", Name(id)));
             }
+            if node.is_deploying() {
+                return Err(format!("{} has yet to restart a service", Name(id)));
+            }
             for group in 0..self.plan.cluster.group_count() {
                 let status = engine.group(GroupId::from_index(group));
                 let started = status.state == RunState::Started;

@@ -38,6 +38,8 @@ impl EnduranceChecker {
             due += match episode.fault {
                 Fault::CrashLoop(_, period) => period * u32::from(plan.cluster.migration_threshold),
                 Fault::Flap(_, period) => period * 4,
+                // "Pings during a flood" in `docs/internals/partitions.md`.
+                Fault::Flood(..) => limits::FLOODED_SILENCE,
                 _ => Duration::ZERO,
             };
         }
