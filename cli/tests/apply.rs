@@ -30,6 +30,8 @@ struct State {
     refuses: Option<&'static str>,
     /// It switches without the command, and refuses that because a third node has not switched.
     switches_early: bool,
+    /// The members of its view, as JSON.
+    members: &'static str,
     requests: Vec<String>,
     /// Absent in a release that takes only whole directories.
     files: Option<FileReceiver>,
@@ -100,6 +102,7 @@ impl MockNode {
             serves: None,
             refuses: None,
             switches_early: false,
+            members: r#"["node1","node2"]"#,
             requests: Vec::new(),
             files: None,
         }));
@@ -183,7 +186,7 @@ fn status_json(state: &mut State) -> String {
     format!(
         r#"{{"schema":1,"cluster":"web","active":{},"node":"{}","uptime_ms":5000,"role":"active","health":"healthy",
         "concerns":[],"notes":[],"file":"{:016x}","staged":{},"view":{{"epoch":2,
-        "members":["node1","node2"]}},"reachable":true,"watchdog":null,"nodes":[{nodes}],
+        "members":{}}},"reachable":true,"watchdog":null,"nodes":[{nodes}],
         "groups":[{{"name":"www","holder":"node1","epoch":2,"state":"started","failures":0,"members":[],
         "placement":{{"planned":["node1"],"holders":["node1"],"banned":[],"waiting":[],"damped":false,
         "first":false,"prefer":null}}}}],"counters":{{}},"last_event":""}}"#,
@@ -191,6 +194,7 @@ fn status_json(state: &mut State) -> String {
         state.name,
         state.running.file_hash(),
         staged.as_deref().unwrap_or("null"),
+        state.members,
     )
 }
 
@@ -501,6 +505,18 @@ fn interrupted_change_is_finished_through_the_node_that_missed_it() {
         assert!(!one.take_requests().contains(&"/v1/file/adopt".to_owned()));
         assert_eq!(two.file_hash(), cluster(&text).file_hash());
     }
+}
+
+#[test]
+fn refusal_is_reported_if_only_a_node_outside_the_view_runs_the_file() {
+    let text = example().replace("failback = \"manual\"", "failback = \"auto\"");
+    let file = write_temp_file("outside.toml", &text);
+    let [one, two] = pair();
+    one.state.lock().unwrap().running = cluster(&text);
+    two.state.lock().unwrap().members = r#"["node2"]"#;
+    two.state.lock().unwrap().switches_early = true;
+    let (code, printed) = kodo(&[&one, &two], &["apply", "--yes"], &file);
+    assert!(code == 1 && printed.contains("refused: the files differ"), "{printed}");
 }
 
 #[test]

@@ -46,7 +46,7 @@ pub(crate) fn run(action: Option<Action>, access: &NodeAccess) -> Result<(), Err
         Some(Action::Drain { server }) => (server, true),
         Some(Action::Enable { server }) => (server, false),
         None => {
-            let nodes = active_nodes(access, |status| {
+            let nodes = active_nodes(access, 1, |status| {
                 status.balancers.iter().any(|balancer| is_active(status, balancer))
             })?;
             let (_, status) = &nodes[0];
@@ -59,7 +59,7 @@ pub(crate) fn run(action: Option<Action>, access: &NodeAccess) -> Result<(), Err
             return print(&format!("BALANCERS on {}\n{}", status.node, show(status)));
         }
     };
-    let nodes = active_nodes(access, |status| {
+    let nodes = active_nodes(access, usize::MAX, |status| {
         matching_servers(status, &server).any(|(balancer, _)| is_active(status, balancer))
     })?;
     let (first, _) = &nodes[0];
@@ -81,16 +81,18 @@ pub(crate) fn run(action: Option<Action>, access: &NodeAccess) -> Result<(), Err
     Ok(())
 }
 
-/// The nodes whose status is `wanted`, or else the first that answers; never none. A standby may
-/// not run the proxy, and does not count its connections.
+/// Up to `limit` nodes whose status is `wanted`, or else the first that answers; never none. A
+/// standby may not run the proxy, and does not count its connections.
 fn active_nodes(
     access: &NodeAccess,
+    limit: usize,
     wanted: impl Fn(&Status) -> bool,
 ) -> Result<Vec<(Client, Status)>, Error> {
     let active: Vec<_> = access
         .client_for_each_node()?
         .filter_map(|(node, _)| node.status().ok().map(|status| (node, status)))
         .filter(|(_, status)| wanted(status))
+        .take(limit)
         .collect();
     if !active.is_empty() {
         return Ok(active);

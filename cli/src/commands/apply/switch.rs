@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_api::{ErrorCode, Install, OperatorCommand, Status};
+use kodo_api::{ErrorCode, Install, OperatorCommand, Status, View};
 use kodo_config::Cluster;
 use kodo_config::words::and;
 
@@ -65,13 +65,16 @@ pub(super) fn run(
     if has_new_file {
         // A node that runs the file already refuses the command while a member runs another one.
         let receiver = behind().find(|node| node.status.view.is_some()).unwrap_or(&nodes.found[0]);
+        let view_has_file = nodes.found.iter().any(|node| {
+            let is_member = |view: &View| view.members.contains(&node.status.node);
+            node.status.file == *hash && receiver.status.view.as_ref().is_none_or(is_member)
+        });
         match receiver.client.order(&OperatorCommand::Adopt { hash: hash.clone() }) {
             // The command may have arrived. The nodes' status shows whether it did.
             Ok(_) | Err(RequestError::Uncertain(..)) => {}
             // If the view runs the file already, each node switches as soon as it has staged it.
             Err(RequestError::Refused(_, error))
-                if error.code == Some(ErrorCode::FilesDiffer)
-                    && behind().count() < nodes.found.len() => {}
+                if error.code == Some(ErrorCode::FilesDiffer) && view_has_file => {}
             Err(RequestError::Refused(place, error)) => {
                 cancel();
                 let text = format!("{place} refused: {}; nothing was changed", error.error);
