@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Once;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::image::workspace;
 use crate::{Cluster, DATABASE, FileEdits, Scenario, find_named, get};
@@ -80,6 +80,30 @@ impl Scenario {
         let kept = write(self.service_port(node), numbers.clone());
         assert_eq!(kept.len(), numbers.len(), "{node} acknowledges all records");
         kept
+    }
+
+    /// Runs `action` while a flush of the service is in flight on a node's disk. A breakpoint of
+    /// QEMU's `blkdebug` holds it, and all later flushes wait for it.
+    pub fn during_a_flush<T>(&self, node: &str, action: impl FnOnce() -> T) -> T {
+        let run = |command: &str| {
+            self.lab.monitor(node, &format!("qemu-io disk \"{command}\"")).expect("a monitor");
+        };
+        let layers = self.lab.qmp(node, "query-named-block-nodes", json!({})).expect("a monitor");
+        let layers = layers.as_array().expect("a list");
+        if !layers.iter().any(|layer| layer["drv"] == "blkdebug") {
+            let path = self.lab.disk(node).expect("a disk");
+            let is_disk = |layer: &&Value| layer["drv"] == "file" && layer["file"] == json!(path);
+            let file = &layers.iter().find(is_disk).expect("the disk's file")["node-name"];
+            let layer = json!({ "driver": "blkdebug", "node-name": "debug", "image": file });
+            self.lab.qmp(node, "blockdev-add", layer).expect("a layer");
+            run("reopen -o file=debug");
+        }
+        run("break flush_to_os held");
+        assert_eq!(get_body(self.service_port(node), "/flush", SOON).as_deref(), Some("flushing"));
+        self.wait_volume(node, "a flush in flight", |volume| volume["stalled"] == true);
+        let result = action();
+        run("remove_break held");
+        result
     }
 
     /// The records that a node serves.

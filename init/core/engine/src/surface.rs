@@ -282,6 +282,8 @@ pub enum ResetReason {
     DiskLost = 5,
     /// A volume must be given up while its writes are paused, so it cannot be unmounted.
     VolumeFrozen = 6,
+    /// DRBD holds a request that it will never complete.
+    RequestLost = 7,
 }
 
 /// The severity of an [`Event`].

@@ -509,6 +509,7 @@ impl<W: Write> TextWriter<'_, W> {
                         ResetReason::DiskLost => "its disk has failed, or was taken away",
                         ResetReason::VolumeFrozen =>
                             "its writes are paused and this node must give it up, so it cannot be unmounted",
+                        ResetReason::RequestLost => "DRBD has lost a request",
                         ResetReason::Drill => "drill requested by an operator",
                     },
                     fatal as u8

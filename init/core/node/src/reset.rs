@@ -73,6 +73,9 @@ fn fatal_text(fatal: ResetReason) -> &'static str {
         ResetReason::VolumeFrozen => {
             "a volume with paused writes had to be given up, and could not be unmounted"
         }
+        ResetReason::RequestLost => {
+            "DRBD lost a flush request, so a volume hung; no acknowledged write is lost"
+        }
         ResetReason::Drill => "an operator's drill",
     }
 }

@@ -89,7 +89,12 @@ impl Device {
         self.call(Command::Suspend, SUSPEND, &[]).map(drop)
     }
 
-    /// Puts a loaded table in force, and ends a freeze.
+    /// Waits for the I/O in flight, and holds back new I/O until [`Device::resume`].
+    pub fn suspend(self) -> Result<()> {
+        self.call(Command::Suspend, SUSPEND | SKIP_FREEZE, &[]).map(drop)
+    }
+
+    /// Puts a loaded table in force, and ends a freeze or a suspension.
     pub fn resume(self) -> Result<()> {
         self.call(Command::Suspend, SKIP_FREEZE, &[]).map(drop)
     }

@@ -4,8 +4,8 @@
 //! records, one a line. `/rate` measures synchronous writes per second, as the argument `rate`
 //! does. `/fill` writes 256 MiB, and `/overwrite/ordered` and `/overwrite/random` measure writes to
 //! those. `/upload/NUMBER/KIBIBYTES` and `/delete/NUMBER` change a file in `uploads`, and
-//! `/uploads` lists those that are whole, as the argument `uploads` does. Any other argument is the
-//! port.
+//! `/uploads` lists those that are whole, as the argument `uploads` does. `/flush` begins a flush
+//! of the disk's cache. Any other argument is the port.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
@@ -59,6 +59,7 @@ fn answer(mut stream: TcpStream, path: &str) -> io::Result<()> {
         None if path == "/all" => fs::read_to_string(RECORDS)?,
         None if path == "/rate" => measure_write_rate()?.to_string(),
         None if path == "/fill" => write_ballast(256).map(|_| "full".to_owned())?,
+        None if path == "/flush" => flush().map(|()| "flushing".to_owned())?,
         None if path == "/uploads" => intact_uploads()?,
         None => match path.split('/').collect::<Vec<_>>()[..] {
             ["", "upload", number, kibibytes] => upload(number, kibibytes)?,
@@ -117,6 +118,13 @@ fn write_ballast(mebibytes: u32) -> io::Result<File> {
         file.sync_data()?;
     }
     Ok(file)
+}
+
+/// Syncs the records in the background. Even without changes, that sends the disk an empty flush.
+fn flush() -> io::Result<()> {
+    let records = File::open(RECORDS)?;
+    std::thread::spawn(move || records.sync_data());
+    Ok(())
 }
 
 /// Writes pages as a database writes its log, each one to the disk before the next.

@@ -11,6 +11,8 @@ use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster, write};
 use kodo_tests_lab::{Cluster, Scenario, find_named, previous_image, read_boot};
 use tempfile::TempDir;
 
+use crate::disks::expect_kodo;
+
 /// A healthy pair, the node that serves, and the other one.
 fn start_pair() -> (Scenario, String, String) {
     let scenario = Scenario::powered_off_with_memory(cluster(&[]), MEMORY_MB).boot_and_settle();
@@ -178,6 +180,49 @@ fn standby_uses_its_disk_again() {
         assert_nothing_restarted(&scenario, before);
         scenario.lab.power_off(&active).expect("power");
     });
+    scenario.end_unchecked();
+}
+
+/// The standby leaves without a pause of the writes, so DRBD loses no flush.
+#[test]
+#[ignore = "long"]
+fn standby_gives_its_disk_up_during_a_flush() {
+    let (scenario, active, standby) = start_pair();
+    let before = scenario.now();
+    assert_keeps_records(&scenario, &active, 0, || {
+        let erase = format!("disk erase {standby} {standby}-disk --partition data --yes");
+        scenario.during_a_flush(&active, || expect_kodo(&scenario, &erase, 0, "is erased"));
+        scenario.wait_log(&active, "both replicas are in sync", before, 2 * SOON);
+    });
+    assert_nothing_restarted(&scenario, before);
+    scenario.end_unchecked();
+}
+
+/// A flush completes while DRBD pauses the writes. The first time, the replicas connect again at
+/// once, and that handshake hangs too. The second time, the standby stays away.
+#[test]
+#[ignore = "long"]
+fn node_resets_and_keeps_its_records_when_drbd_loses_a_flush() {
+    let (scenario, active, standby) = start_pair();
+    let cables = ["crossover", &format!("lan-{standby}")];
+    let mut kept = BTreeSet::new();
+    for (numbers, returns) in [(0..5, true), (5..10, false)] {
+        scenario.wait_settled();
+        kept.extend(scenario.write_records(&active, numbers));
+        let before = scenario.now();
+        scenario.during_a_flush(&active, || {
+            scenario.cut(&cables);
+            scenario.wait_volume(&active, "paused", |volume| volume["copy"] == "unsure");
+        });
+        scenario.wait_log(&active, "running degraded", before, SOON);
+        if returns {
+            scenario.heal(&cables);
+        }
+        scenario.wait_log(&active, "reset: reason 7", before, SOON);
+        scenario.wait_unserved(SOON);
+        scenario.wait_served_by(&active, SOON);
+        assert_eq!(scenario.read_records(&active), kept);
+    }
     scenario.end_unchecked();
 }
 

@@ -76,7 +76,7 @@ fn kodo_command(scenario: &Scenario, words: &str) -> Command {
 }
 
 /// Runs `kodo WORDS`, which must end with this code and print this.
-fn expect_kodo(scenario: &Scenario, words: &str, code: i32, prints: &str) {
+pub(crate) fn expect_kodo(scenario: &Scenario, words: &str, code: i32, prints: &str) {
     let result = scenario.run_kodo(&mut kodo_command(scenario, words));
     assert!(result.code == code && result.text.contains(prints), "{words}: {result:?}");
 }

@@ -13,6 +13,8 @@ use serde_json::json;
 
 /// Mebibytes of a small disk.
 const SMALL_DISK_MB: u64 = 96;
+/// Time in which a node would have ended the connection, if it did not wait for a flush.
+const DISCONNECT: Duration = Duration::from_secs(2);
 
 /// A healthy pair, the node that serves, and the other one.
 fn start_pair(changes: FileEdits) -> (Scenario, String, String) {
@@ -235,13 +237,24 @@ fn the_primary_dies_during_a_resync() {
     scenario.end();
 }
 
-/// The standby's disk fails. The other disk notes that, so it serves again after a crash.
+/// The standby's disk fails while a flush is in flight. The other disk notes that, so it serves
+/// again after a crash.
 #[test]
 #[ignore = "long"]
 fn the_standby_loses_its_disk() {
     let (scenario, active, other) = start_pair(&[]);
-    scenario.lab.disk_fails(&other).expect("a disk");
-    let kept = scenario.write_records(&active, 0..5);
+    let port = scenario.service_port(&active);
+    let mut kept = scenario.write_records(&active, 0..1);
+    let before = scenario.now();
+    let writer = scenario.during_a_flush(&active, || {
+        scenario.lab.disk_fails(&other).expect("a disk");
+        let writer = std::thread::spawn(move || write(port, 1..5));
+        scenario.wait_log(&other, "the disk on this node has failed", before, SOON);
+        scenario.run_for(DISCONNECT);
+        writer
+    });
+    kept.extend(writer.join().expect("the client"));
+    assert_eq!(kept, (0..5).collect());
     scenario.wait_volume(&active, "alone", |volume| volume["copy"] == "alone");
     scenario.check_simulation();
     scenario.lab.reset(&active).expect("a reset");
@@ -263,7 +276,16 @@ fn a_comparison_finds_a_bad_sector() {
     scenario.wait_log(&active, "the replicas differ in 4 KiB", scenario.start_mark(), SOON);
     assert!(scenario.kodo(&["status"]).text.contains("discard NODE"));
     let before = scenario.now();
-    expect_volume_command(&scenario, &["discard", &other, "--yes"], 0, "4 KiB DIFFER");
+    let mut discard = scenario.kodo_command(&["volume", "data", "discard", &other, "--yes"]);
+    let discard = scenario.during_a_flush(&active, || {
+        let discard = std::thread::spawn(move || discard.output().expect("kodo runs"));
+        scenario.wait_log(&active, "overwriting the blocks that differ", before, SOON);
+        scenario.run_for(DISCONNECT);
+        discard
+    });
+    let output = discard.join().expect("its thread");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success() && text.contains("4 KiB DIFFER"), "{text}");
     scenario.wait_log(&active, "both replicas are in sync", before, 2 * SOON);
     let mut found = [1; 3];
     disk.read_exact_at(&mut found, AT).expect("read");

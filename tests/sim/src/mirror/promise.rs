@@ -156,7 +156,7 @@ impl World {
             // paused.
             ResetReason::ReleaseOverdue => is_blocked && self.plan.cluster.guarded(0),
             ResetReason::StopFailed => is_blocked && self.machines[id].is_shutting_down,
-            ResetReason::HelperLost | ResetReason::Drill => false,
+            ResetReason::HelperLost | ResetReason::RequestLost | ResetReason::Drill => false,
         }
     }
 

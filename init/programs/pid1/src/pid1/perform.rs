@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kodo_engine::surface::ResetReason;
 use kodo_node::ResetCause;
 use kodo_node::io::{
     ActError, Action, Drill, HaltAction, Input, Output, Reply, ServiceId, Token, VipIndex,
@@ -90,11 +91,7 @@ impl Pid1 {
             }
             Output::Persist(serial, table) => self.persist(serial, &table),
             Output::FeedWatchdog => self.feed_watchdog(),
-            Output::Reset(fatal) => {
-                self.network.gate.close();
-                self.announce_reset(ResetCause::Fatal(fatal));
-                last_words::reset(fatal);
-            }
+            Output::Reset(fatal) => self.reset(fatal),
             Output::Halt(halt) => self.halt(halt),
             Output::Log(line) => {
                 self.monitoring.panel.event_at = line.at;
@@ -204,6 +201,13 @@ impl Pid1 {
             }
         };
         panic!("the machine does not stop: {result:?}");
+    }
+
+    /// Resets the machine at once.
+    pub(super) fn reset(&mut self, reason: ResetReason) -> ! {
+        self.network.gate.close();
+        self.announce_reset(ResetCause::Fatal(reason));
+        last_words::reset(reason)
     }
 
     /// Sends the other nodes the cause of the reset that follows.

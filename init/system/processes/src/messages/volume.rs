@@ -170,5 +170,7 @@ pub enum FromVolume {
     Fault(kodo_api::Reason, String, Option<String>),
     /// The [records of jobs](crate::svc::JobRecords) on the volume are attached, as memory.
     Jobs(VolumeId),
+    /// DRBD holds a request that it will never complete. Only a reset ends the wait for it.
+    RequestLost,
     Log(LogClass, String),
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use kodo_api::{ArchiveStep, VolumeAction, VolumeOrder};
-use kodo_engine::surface::PathState;
+use kodo_engine::surface::{PathState, ResetReason};
 use kodo_node::fact::LogClass;
 use kodo_node::io::{Input, Token, VolumeId};
 use kodo_node::limits::VOLUMES;
@@ -228,6 +228,7 @@ impl Pid1 {
                     );
                 }
             }
+            FromVolume::RequestLost => self.reset(ResetReason::RequestLost),
             FromVolume::Log(class, text) => self.log_event(&class, &text),
         }
     }

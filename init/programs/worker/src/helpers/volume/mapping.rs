@@ -1,5 +1,6 @@
 //! The device from which a volume is mounted. It passes all I/O on to the volume's own device, and
-//! exists so that a [snapshot](super::snapshot) can be put between the two while the services run.
+//! exists so that a [snapshot](super::snapshot) can be put between the two while the services run,
+//! and so that their I/O can be held back.
 
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
@@ -100,6 +101,21 @@ impl DeviceMapping {
         self.device.remove()?;
         state.origin = None;
         Ok(())
+    }
+
+    /// Runs `action` while the file system has no I/O in flight.
+    pub(super) fn while_suspended<T>(&self, action: impl FnOnce() -> T) -> Result<T> {
+        let state = self.state();
+        if state.origin.is_none() {
+            return Ok(action());
+        }
+        self.device.suspend()?;
+        let result = action();
+        // It can fail only for want of memory or descriptors, and nothing else would end the wait.
+        while self.device.resume().is_err() {
+            clock::sleep(TICK);
+        }
+        Ok(result)
     }
 
     /// Starts a snapshot whose table is loaded, while the file system is frozen. Whatever the

@@ -5,11 +5,13 @@
 //! the kernel's questions, which wait for the engine's answer. [`operator`] carries out operators'
 //! commands. [`attachment`] gives DRBD its partition, and [`requests`] judges the storage helper's
 //! requests for it. [`damage`] examines the replica's data. [`stall`] notices a disk that does not
-//! answer.
+//! answer, and [`lost_flush`] a fault of DRBD, which [`disconnect`] avoids.
 
 mod attachment;
 mod damage;
+mod disconnect;
 mod drbd;
+mod lost_flush;
 mod operator;
 pub(super) mod question;
 mod refusal;
@@ -78,6 +80,8 @@ struct State {
     reattaches: bool,
     /// The disk was detached on purpose, or has been removed.
     is_released: bool,
+    /// This is the primary, and has begun to disconnect from a replica without a disk.
+    leaves_peer: bool,
     /// The last question was answered with "go alone".
     went_alone: bool,
     /// The engine is not asked whether this replica may become the primary: a command to unmount
@@ -260,21 +264,6 @@ impl Mirror {
             self.setup.partition.file_system,
             &self.volume,
         )
-    }
-
-    /// Ends the connection to a primary. This node takes over, so the other one hangs: without the
-    /// connection its kernel freezes the writes there.
-    fn disconnect_if_peer_is_primary(&self, timeout: Duration) {
-        let end = clock::boottime() + timeout;
-        while status::read(self.volume.id.0).peer_is_primary {
-            if clock::boottime() >= end {
-                if let Err(why) = self.drbd.disconnect(&self.setup) {
-                    self.volume.alert(&why);
-                }
-                return;
-            }
-            clock::sleep(PAUSE);
-        }
     }
 
     /// Handles a call of DRBD's usermode helper: `fence-peer` or `split-brain`.

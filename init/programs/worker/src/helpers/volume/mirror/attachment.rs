@@ -150,16 +150,15 @@ impl<'m> Attachment<'m> {
         is_due
     }
 
-    /// Takes the partition from a secondary. The connection ends first, so that the other node asks
-    /// before it writes alone.
+    /// Takes the partition from a secondary. To a connected node, this is a failure of the disk.
     pub(super) fn release(&mut self) {
         let mirror = self.mirror;
         let _exclusive = mirror.connecting();
         mirror.state().is_released = true;
-        // Each fails if it is done already. If the disk stays attached, the kernel keeps its
+        // This fails if it is done already. If the disk stays attached, the kernel keeps its
         // partition.
-        let _ = mirror.drbd.disconnect(&mirror.setup);
         let _ = mirror.drbd.detach();
+        mirror.disconnect_without_disk();
         self.used = None;
         self.expected_by = None;
         self.retry_at = Duration::ZERO;

@@ -65,7 +65,7 @@ impl Mirror {
             MirrorProblem::Damaged
         });
         // This fails only if there is no connection.
-        let _ = self.drbd.disconnect(&self.setup);
+        let _ = self.drbd.leave(&self.setup).or_else(|_| self.drbd.disconnect(&self.setup));
         if verdict == ReplicaVerdict::Rebuild {
             self.rebuild()?;
         }

@@ -124,10 +124,17 @@ impl Drbd {
         run(SETUP, &arguments)
     }
 
-    /// Ends the connection to a primary. Without force the replica here would become outdated.
+    /// Ends the connection as a failure would: a primary asks before it writes again.
     pub(super) fn disconnect(&self, setup: &MirrorSetup) -> Result<(), String> {
         let [own, peer] = [setup.own, setup.peer].map(format_endpoint);
         run(SETUP, &["disconnect", &own, &peer, "--force"])
+    }
+
+    /// Ends the connection by agreement. If the other replica is the primary, the one here becomes
+    /// outdated, so the writes there go on without a question.
+    pub(super) fn leave(&self, setup: &MirrorSetup) -> Result<(), String> {
+        let [own, peer] = [setup.own, setup.peer].map(format_endpoint);
+        run(SETUP, &["disconnect", &own, &peer])
     }
 
     /// Declares two connected replicas without data as equal, which saves the first resync.

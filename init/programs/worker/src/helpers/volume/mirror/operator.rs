@@ -67,7 +67,11 @@ impl Mirror {
                     .log(LogClass::INFO, "overwriting the blocks that differ on the other node");
                 self.state().facts.contested = false;
                 // The next connection copies the blocks that the comparison has marked.
-                if link.connected { self.drbd.disconnect(&self.setup) } else { Ok(()) }
+                if link.connected {
+                    self.disconnect_when_idle(|link| link.connected)
+                } else {
+                    Ok(())
+                }
             }
             VolumeAction::Keep => {
                 refuse("keep is for the replica in use, after a comparison found differences")

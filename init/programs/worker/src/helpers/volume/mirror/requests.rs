@@ -31,6 +31,8 @@ impl Mirror {
                     self.require_primary_peer()?;
                 }
                 if is_attached && matches!(question, VolumeQuery::GiveUp(_)) {
+                    // If this fails, the release ends the connection.
+                    let _ = self.drbd.leave(&self.setup);
                     attachment.release();
                 }
                 Ok(())

@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use kodo_node::fact::LogClass;
 use kodo_node::io::ReplicaState;
+use kodo_processes::volume::FromVolume;
 use kodo_sys::clock;
 
+use super::lost_flush::{LostFlushDetector, Writes};
 use super::{Mirror, State, status};
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -20,6 +22,12 @@ const LOG_READINGS: u32 = 10;
 /// A few reads that take this long make one too, even on a busy disk.
 const SLOW_READ: Duration = Duration::from_secs(10);
 
+/// The text of a block device's file in sysfs. It is empty if the device is gone.
+pub(super) fn statistics(device: &Path, file: &str) -> String {
+    let directory = Path::new("/sys/class/block").join(device.file_name().unwrap_or_default());
+    std::fs::read_to_string(directory.join(file)).unwrap_or_default()
+}
+
 /// The counters of a block device: see `Documentation/block/stat.rst` of Linux.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct IoCounters {
@@ -29,8 +37,7 @@ pub(super) struct IoCounters {
 
 impl IoCounters {
     pub(super) fn of(device: &Path) -> IoCounters {
-        let file = Path::new("/sys/class/block").join(device.file_name().unwrap_or_default());
-        IoCounters::parse(&std::fs::read_to_string(file.join("stat")).unwrap_or_default())
+        IoCounters::parse(&statistics(device, "stat"))
     }
 
     fn parse(text: &str) -> IoCounters {
@@ -53,8 +60,13 @@ impl Mirror {
         let mut readings = 0_u32;
         let mut is_logged = false;
         let mut detach = None;
+        let mut flush = LostFlushDetector::default();
         loop {
             clock::sleep(INTERVAL);
+            let has_idle_request = || status::read(self.volume.id.0).has_idle_request;
+            if flush.is_lost(Writes::of(&self.drbd.device()), has_idle_request) {
+                self.volume.node.report(&FromVolume::RequestLost);
+            }
             let partition = self.state().partition.clone();
             let now = [IoCounters::of(&self.drbd.device()), IoCounters::of(&partition)];
             let waits = now.iter().zip(before).any(|(now, before)| now.is_stalled_since(before));

@@ -27,12 +27,19 @@ const CONNECTED: [&str; 10] = [
     "VerifyT",
 ];
 
+/// Connection states without a connection. In the remaining ones, a connection begins or ends.
+const DISCONNECTED: [&str; 3] = ["StandAlone", "Unconnected", "WFConnection"];
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent fields of the kernel")]
 pub(super) struct Status {
     pub(super) connected: bool,
     pub(super) peer_is_primary: bool,
     pub(super) is_diskless: bool,
+    pub(super) is_peer_diskless: bool,
+    /// DRBD has a request, but waits for no disk, no packet and no permission. That is true for a
+    /// moment of every request, and for ever of a lost one.
+    pub(super) has_idle_request: bool,
     /// Both replicas have a disk with current data.
     pub(super) are_up_to_date: bool,
     pub(super) resync: Option<Resync>,
@@ -63,12 +70,23 @@ fn parse(text: &str, minor: u8) -> Status {
         let done = after(word)?.split(['.', '%']).next()?.parse().ok()?;
         Some(Resync { done, left: after("finish:").and_then(parse_time) })
     };
+    let count = |counter| after(counter).and_then(|text| text.parse::<u32>().ok());
+    // A handshake counts as one user of the disk while it waits for all requests to complete. Nor
+    // can the connection end meanwhile.
+    let is_changing = !CONNECTED.contains(&state) && !DISCONNECTED.contains(&state);
+    let uses_disk = count(" lo:") > Some(is_changing.into());
+    let is_suspended = rest.rsplit(' ').next().is_some_and(|flags| flags.starts_with('s'));
     Status {
         connected: CONNECTED.contains(&state),
         peer_is_primary: roles.ends_with("/Primary"),
         // Without a disk and a connection, it has no other fields.
         is_diskless: state == "Unconfigured"
             || [" ds:Failed/", " ds:Diskless/"].iter().any(|disk| rest.contains(disk)),
+        is_peer_diskless: ["/Failed ", "/Diskless "].iter().any(|disk| rest.contains(disk)),
+        has_idle_request: count(" ap:") > Some(0)
+            && count(" pe:") == Some(0)
+            && !uses_disk
+            && !is_suspended,
         are_up_to_date: rest.contains(" ds:UpToDate/UpToDate"),
         resync: progress("sync'ed:"),
         comparison: progress("verified:"),
@@ -114,5 +132,23 @@ mod tests {
         let comparison = Some(Resync { done: 31, left: None });
         assert_eq!(parse(TEXT, 2), Status { comparison, are_up_to_date: true, ..connected });
         assert_eq!(parse(TEXT, 3), Status::default());
+    }
+
+    #[test]
+    fn request_is_idle_only_if_drbd_waits_for_nothing() {
+        let is_idle = |connection: &str, flags: &str, counters: &str| {
+            let text = format!(
+                " 0: cs:{connection} ro:Primary/Unknown ds:UpToDate/Outdated C {flags}\n    \
+                 ns:8 nr:0 dw:8 dr:0 al:1 bm:0 {counters} ep:1 wo:f oos:4\n"
+            );
+            parse(&text, 0).has_idle_request
+        };
+        assert!(is_idle("WFConnection", "r-----", "lo:0 pe:0 ua:0 ap:1"));
+        assert!(is_idle("WFReportParams", "r-----", "lo:1 pe:0 ua:0 ap:1"));
+        assert!(!is_idle("WFConnection", "r-----", "lo:0 pe:0 ua:0 ap:0"), "no request");
+        assert!(!is_idle("WFConnection", "r-----", "lo:1 pe:0 ua:0 ap:1"), "the disk here");
+        assert!(!is_idle("WFReportParams", "r-----", "lo:2 pe:0 ua:0 ap:1"), "the disk here");
+        assert!(!is_idle("Connected", "r-----", "lo:0 pe:1 ua:0 ap:1"), "the other node");
+        assert!(!is_idle("WFConnection", "s-----", "lo:0 pe:0 ua:0 ap:1"), "permission");
     }
 }

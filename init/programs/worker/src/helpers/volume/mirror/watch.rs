@@ -2,6 +2,7 @@
 
 use std::io::Read as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kodo_api::{Bytes, Resync};
@@ -29,7 +30,7 @@ const LOG_STEP_PERCENT: u8 = 10;
 
 impl Mirror {
     /// Follows the kernel's events for ever.
-    pub(super) fn watch(&self) {
+    pub(super) fn watch(self: &Arc<Mirror>) {
         loop {
             if let Err(error) = self.follow_events() {
                 self.volume.alert(&format!("the kernel's events cannot be read: {error}"));
@@ -38,7 +39,7 @@ impl Mirror {
         }
     }
 
-    fn follow_events(&self) -> kodo_sys::Result<()> {
+    fn follow_events(self: &Arc<Mirror>) -> kodo_sys::Result<()> {
         let (mut child, mut output) = spawn_piped(SETUP, &["events2", &self.drbd.name])?;
         let poller = Poller::new()?;
         poller.add(&output, 0, Interest::Read)?;
@@ -92,7 +93,7 @@ impl Mirror {
 
     /// Derives the replica's state from the kernel's events and the disk, and reacts to a failed
     /// disk. Returns the time until the next update, if no event comes first.
-    fn update_state(&self, partition: &Path) -> Option<Duration> {
+    fn update_state(self: &Arc<Mirror>, partition: &Path) -> Option<Duration> {
         let diskless = self.state().replica.is_diskless();
         // Without a lock: the disk may hang.
         let found = if diskless { None } else { metadata(partition).ok().flatten() };
@@ -124,6 +125,10 @@ impl Mirror {
             && !state.replica.is_standalone()
             && !state.replica.is_primary()
             && !state.is_released;
+        let leaves_peer =
+            !diskless && state.replica.is_primary() && state.replica.is_peer_diskless();
+        let must_leave_peer =
+            !std::mem::replace(&mut state.leaves_peer, leaves_peer) && leaves_peer;
         // DRBD reports the failure of the other disk before it begins a new generation.
         let gets_ahead = state.replica.is_peer_diskless()
             && found.is_some_and(|metadata| metadata.earlier_id.is_none());
@@ -143,6 +148,9 @@ impl Mirror {
                 self.volume.name
             ));
         }
+        if must_leave_peer {
+            self.disconnect_diskless_peer();
+        }
         if has_old_questions {
             self.drop_old_questions();
         }
@@ -150,9 +158,7 @@ impl Mirror {
             self.stop_resync(partition);
         } else if must_disconnect && !is_resync_source {
             self.volume.alert(if was_alone {"the disk with the ONLY current replica has failed: keep it, and see Repairs in docs/configure/volumes.md"} else {"the disk on this node has failed, and is attached again when it answers. If it does not, `kodo disk use` another one"});
-            // Only without the connection does the other disk note that this replica is outdated.
-            // If this fails, the next event repeats it.
-            let _ = self.drbd.disconnect(&self.setup);
+            self.disconnect_without_disk();
         }
         (!diskless).then_some(if settled { REPORT_INTERVAL } else { SETTLE_INTERVAL })
     }
