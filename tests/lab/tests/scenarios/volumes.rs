@@ -15,6 +15,8 @@ use serde_json::json;
 const SMALL_DISK_MB: u64 = 96;
 /// Time in which a node would have ended the connection, if it did not wait for a flush.
 const DISCONNECT: Duration = Duration::from_secs(2);
+/// Time in which a node would have reset, if DRBD had lost that flush.
+const LOST_FLUSH: Duration = Duration::from_secs(8);
 
 /// A healthy pair, the node that serves, and the other one.
 fn start_pair(changes: FileEdits) -> (Scenario, String, String) {
@@ -255,6 +257,8 @@ fn the_standby_loses_its_disk() {
     });
     kept.extend(writer.join().expect("the client"));
     assert_eq!(kept, (0..5).collect());
+    scenario.run_for(LOST_FLUSH);
+    assert!(!scenario.has_logged(&active, "reset: reason", before));
     scenario.wait_volume(&active, "alone", |volume| volume["copy"] == "alone");
     scenario.check_simulation();
     scenario.lab.reset(&active).expect("a reset");
@@ -287,6 +291,7 @@ fn a_comparison_finds_a_bad_sector() {
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(output.status.success() && text.contains("4 KiB DIFFER"), "{text}");
     scenario.wait_log(&active, "both replicas are in sync", before, 2 * SOON);
+    assert!(!scenario.has_logged(&active, "reset: reason", before));
     let mut found = [1; 3];
     disk.read_exact_at(&mut found, AT).expect("read");
     assert_eq!(found, [0; 3]);
