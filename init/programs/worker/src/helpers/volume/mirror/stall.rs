@@ -63,8 +63,7 @@ impl Mirror {
         let mut flush = LostFlushDetector::default();
         loop {
             clock::sleep(INTERVAL);
-            let has_idle_request = || status::read(self.volume.id.0).has_idle_request;
-            if flush.is_lost(Writes::of(&self.drbd.device()), has_idle_request) {
+            if flush.is_lost(Writes::of(&self.drbd.device()), || status::read(self.volume.id.0)) {
                 self.volume.node.report(&FromVolume::RequestLost);
             }
             let partition = self.state().partition.clone();

@@ -40,6 +40,9 @@ pub(super) struct Status {
     /// DRBD has a request, but waits for no disk, no packet and no permission. That is true for a
     /// moment of every request, and for ever of a lost one.
     pub(super) has_idle_request: bool,
+    /// A resync from this node begins. A write then waits until DRBD has sent its position to the
+    /// other node, and no counter shows that wait.
+    pub(super) is_sending_bitmap: bool,
     /// Both replicas have a disk with current data.
     pub(super) are_up_to_date: bool,
     pub(super) resync: Option<Resync>,
@@ -87,6 +90,7 @@ fn parse(text: &str, minor: u8) -> Status {
             && count(" pe:") == Some(0)
             && !uses_disk
             && !is_suspended,
+        is_sending_bitmap: state == "WFBitMapS",
         are_up_to_date: rest.contains(" ds:UpToDate/UpToDate"),
         resync: progress("sync'ed:"),
         comparison: progress("verified:"),
@@ -132,6 +136,7 @@ mod tests {
         let comparison = Some(Resync { done: 31, left: None });
         assert_eq!(parse(TEXT, 2), Status { comparison, are_up_to_date: true, ..connected });
         assert_eq!(parse(TEXT, 3), Status::default());
+        assert!(parse(&TEXT.replace("VerifyS", "WFBitMapS"), 2).is_sending_bitmap);
     }
 
     #[test]
