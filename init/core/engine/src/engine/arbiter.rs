@@ -135,13 +135,19 @@ impl Engine {
     /// stop, a taker when enough of the others are dead. A side that cannot serve
     /// leaves the witness to the others.
     fn side_for_witness(&self, now: Now) -> NodeSet {
-        let is_renewing = |node: &NodeId| {
-            self.config.votes[node.index()] > 0 && self.is_renewing_lease(now, *node)
+        let granters = |until: fn(&Engine, NodeId) -> Option<Now>| {
+            let grants = |node: &NodeId| {
+                self.config.votes[node.index()] > 0 && until(self, *node) > Some(now)
+            };
+            self.other_members().iter().filter(grants).collect::<NodeSet>().with(self.config.me)
         };
-        let renewing: NodeSet = self.other_members().iter().filter(is_renewing).collect();
-        let side = renewing.with(self.config.me);
         // Nodes that were written off may boot elsewhere and ask as well.
         let cluster = self.electorate_without(NodeSet::EMPTY);
+        let mut side = granters(Engine::renews_until);
+        if cluster.authority(side) == QuorumAuthority::NoQuorum {
+            // A member that answers late, as over a serial link, is better than no lease.
+            side = granters(Engine::grant_overdue_at);
+        }
         let alive = self.mesh().with(self.config.me);
         // A half that has no common view yet needs the vote to form one.
         let half: NodeSet = self

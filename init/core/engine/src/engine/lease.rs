@@ -253,16 +253,19 @@ impl Engine {
 
     /// When a member stops renewing the lease if nothing more arrives from it.
     pub(super) fn renews_until(&self, node: NodeId) -> Option<Now> {
+        if !self.expects_prompt_answers() {
+            return self.grant_overdue_at(node);
+        }
+        Some(self.incarnation(node)?.renewed? + self.heartbeat_interval(node) + ANSWER_TIMEOUT)
+    }
+
+    /// When a member's next grant is overdue, even if it does not answer heartbeats at once.
+    pub(super) fn grant_overdue_at(&self, node: NodeId) -> Option<Now> {
         let incarnation = self.incarnation(node)?;
-        let renewed = incarnation.renewed?;
         let interval = self.heartbeat_interval(node);
-        Some(if self.expects_prompt_answers() {
-            renewed + interval + ANSWER_TIMEOUT
-        } else {
-            // The heartbeats of a member that receives nothing stay fresh for longer than a lease.
-            (incarnation.fresh_at + (2 * interval).min(self.config.timing.warntime))
-                .min(renewed + timing::grant_overdue(interval))
-        })
+        // The heartbeats of a member that receives nothing stay fresh for longer than a lease.
+        let silent_at = incarnation.fresh_at + (2 * interval).min(self.config.timing.warntime);
+        Some(silent_at.min(incarnation.renewed? + timing::grant_overdue(interval)))
     }
 
     /// The time until which at least one other member counts as renewing the lease, if no further
