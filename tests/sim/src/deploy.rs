@@ -235,7 +235,15 @@ impl World {
             && let Some(node) = &mut self.machines[id].node
         {
             node.mark_outdated(WEB);
+            self.allow_role_move(id);
             self.drain_outputs(id);
+        }
+    }
+
+    /// A node moves the role away before it restarts a promoted instance, in a trial or later.
+    fn allow_role_move(&mut self, id: usize) {
+        if self.plan.cluster.promotable(0) {
+            self.checks.handle_deploy_move(id);
         }
     }
 
@@ -278,9 +286,7 @@ impl World {
             }
             // The files helper takes its requests in order.
             TrialTask::Apply(token, subject) => {
-                if self.plan.cluster.promotable(0) {
-                    self.checks.handle_deploy_move(id);
-                }
+                self.allow_role_move(id);
                 self.schedule_event(id, ms(1), MachineEvent::Deploy(Step::Applied(token, subject)));
             }
             TrialTask::Pass(subject, was_in_effect) => {
