@@ -56,7 +56,7 @@ pub enum Event {
     Cleanup,
     /// Like `kodo move GROUP NODE`: the group prefers the node from then on
     Move,
-    /// Like `kodo move --once GROUP NODE`: the group prefers the node only until it runs there
+    /// Like `kodo move --once GROUP NODE`: the group stays there until it has to move again
     MoveOnce,
     /// Maintenance: no group is started, stopped or moved until it is off
     Maintenance,
