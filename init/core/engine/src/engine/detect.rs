@@ -139,6 +139,7 @@ impl Engine {
         };
         if silent >= timing.deadtime {
             incarnation.dead = true;
+            self.presume_last_grant(peer);
             let gone =
                 if self.has_shut_down(peer) { ReleaseProof::Left } else { ReleaseProof::Silent };
             let evidence = self.evidence(now, peer, gone);
@@ -149,7 +150,7 @@ impl Engine {
 
     /// Whether a peer's last heartbeat reported that it leaves, and holds nothing. Its silence is
     /// not a failure.
-    fn has_shut_down(&self, peer: NodeId) -> bool {
+    pub(super) fn has_shut_down(&self, peer: NodeId) -> bool {
         let last = self.incarnation(peer).map(|incarnation| &incarnation.reported);
         last.is_some_and(|reported| {
             reported.standing == SenderState::Leaving && !reported.holds_any()

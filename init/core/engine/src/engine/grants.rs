@@ -99,6 +99,14 @@ impl LeaseGrants {
             LeaseGrant { at: Some(now), bound, is_light_end_announced: false };
     }
 
+    /// Assumes a grant at `at`, unless a grant is as new, or the node has been proven gone since.
+    pub(super) fn presume(&mut self, at: Now, node: NodeId, bound: Now) {
+        let is_gone = self.absent[node.index()].gone.is_some_and(|(_, proven_at)| proven_at > at);
+        if !is_gone && self.given[node.index()].at < Some(at) {
+            self.give(at, node, bound);
+        }
+    }
+
     /// Until when a node may act by the newest grant, its release included.
     pub(super) fn outstanding_until(&self, node: NodeId, wait: Now) -> Option<Now> {
         let granted = &self.given[node.index()];

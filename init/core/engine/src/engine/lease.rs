@@ -89,6 +89,7 @@ impl Engine {
         let member = self.is_member(peer);
         let may_grant = self.may_grant_to_new_member(now, peer);
         let has_no_record = self.erase_records_for(peer);
+        let bound = self.foreign_bound(peer);
         let Some(incarnation) = &mut self.detection.peers[peer.index()].incarnation else {
             return;
         };
@@ -104,8 +105,6 @@ impl Engine {
         incarnation.suspect &= !may_grant;
         if !incarnation.suspect && has_no_record && incarnation.granted < heartbeat.core.seq {
             incarnation.granted = heartbeat.core.seq;
-            let foreign = self.file_change.other_file.contains(peer);
-            let bound = if foreign { incarnation.reported.bound } else { Now::ZERO };
             self.grants.give(now, peer, bound);
         }
         // In whatever view the peer is, that view takes its grant to this node into account.
@@ -128,6 +127,22 @@ impl Engine {
                 self.lease.extend(sent + lease);
             }
         }
+    }
+
+    /// Counts a dead peer's last heartbeat as granted, if the peer may have held a group. A holder
+    /// with a lease from the arbiter needs W too, although a node that boots grants it nothing.
+    pub(super) fn presume_last_grant(&mut self, peer: NodeId) {
+        let Some(last) = self.incarnation(peer) else { return };
+        let may_hold = last.reported.view.is_some() || last.reported.holds_any();
+        if may_hold && !self.has_shut_down(peer) {
+            self.grants.presume(last.fresh_at, peer, self.foreign_bound(peer));
+        }
+    }
+
+    /// The W of a peer's file, or zero if it runs this node's file.
+    fn foreign_bound(&self, peer: NodeId) -> Now {
+        let foreign = self.incarnation(peer).filter(|_| self.file_change.other_file.contains(peer));
+        foreign.map_or(Now::ZERO, |incarnation| incarnation.reported.bound)
     }
 
     /// Whether a member that joined the view may be granted a lease now. Either it reports under
