@@ -447,13 +447,15 @@ impl Engine {
     fn handle_frozen_replica(&mut self, now: Now, n: usize, id: GroupId, partner: NodeId) {
         let replica = self.replicas[n];
         let is_hopeless = replica.own.asks && self.is_replica_outdated(id);
-        if is_hopeless
-            && !replica.is_mounted
-            && self.groups[id.index()].phase == GroupPhase::Starting
-        {
-            self.stop_group(now, id, ActionReason::Failover);
-            // Each attempt freezes a partner that is still the primary. It needs time to unmount.
-            self.replicas[n].retry_at = now + 2 * limits::FREEZE_NOTICED;
+        if is_hopeless && !replica.is_mounted {
+            // On the coordinator, a new plan has stopped the group already.
+            if self.groups[id.index()].phase == GroupPhase::Starting {
+                self.stop_group(now, id, ActionReason::Failover);
+            }
+            // Each mount freezes a partner that is still the primary. It needs time to unmount.
+            if self.resources[replica.resource.index()] != ResourceState::Idle {
+                self.replicas[n].retry_at = now + 2 * limits::FREEZE_NOTICED;
+            }
         }
         self.schedule.set(Timer::Run, self.replicas[n].retry_at);
         let is_frozen = replica.own.asks && replica.is_mounted;
