@@ -127,6 +127,14 @@ impl Node {
     /// Advances the current restart by one step, or begins the next. Returns whether it made
     /// progress.
     pub(crate) fn advance_restart(&mut self) -> bool {
+        if self.is_restart_forbidden() {
+            self.fail_restart_on_trial();
+            // Outside a trial the services stay outdated, and restart once they are managed again.
+            if let Some(restart) = self.restarts.current.take() {
+                self.end_restart(restart);
+            }
+            return true;
+        }
         let Some(mut restart) = self.restarts.current.take() else { return self.begin_restart() };
         let group = self.group_of(restart.member).filter(|_| !self.has_stopped_service(&restart));
         let Some(next) = group.and_then(|group| self.next_phase(&mut restart, group)) else {
@@ -191,6 +199,15 @@ impl Node {
             }
         }
         false
+    }
+
+    /// Whether the present restart has stopped no service yet, and its group is no longer managed.
+    /// A rollback goes on.
+    fn is_restart_forbidden(&self) -> bool {
+        let Some(restart) = &self.restarts.current else { return false };
+        !matches!(restart.phase, Phase::Stopping | Phase::Starting | Phase::Running)
+            && !self.trial.is_undoing()
+            && self.group_of(restart.member).is_some_and(|group| !self.is_managed(group))
     }
 
     /// Whether the engine stops a service of the restart, or has not started it.

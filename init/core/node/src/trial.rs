@@ -216,6 +216,13 @@ impl Node {
         self.roll_back(Some((subject, TrialFault::Failed(service, failure))));
     }
 
+    /// Fails the attempt that waits for the present restart, because its group is unmanaged.
+    pub(crate) fn fail_restart_on_trial(&mut self) {
+        if self.subject_in(Phase::Restarting).is_some() {
+            self.fail_service_attempt(TrialFault::Unmanaged);
+        }
+    }
+
     /// Takes the result of a health check as evidence.
     pub(crate) fn handle_trial_health_check(
         &mut self,

@@ -154,6 +154,31 @@ fn maintenance_refuses_a_trial_and_delays_a_restart() {
 }
 
 #[test]
+fn maintenance_ends_a_trial_that_has_stopped_no_service_yet() {
+    for command in [Command::Maintenance(true), Command::Manage(GroupId(0), false)] {
+        let world = &mut boot("port = 80", "port = 80\nmode = \"everywhere\"");
+        assert_eq!(try_web(world), None);
+        world.command(0, command);
+        assert_eq!(verdict(world), Some(Err(Some(TrialFault::Unmanaged))));
+        assert_eq!(actions(world, LONG), "");
+        assert!(!node(world, 0).is_deploying());
+    }
+}
+
+#[test]
+fn maintenance_delays_a_restart_that_waits_for_its_role_to_move() {
+    let world = &mut boot("port = 80", "port = 80\nmode = \"everywhere\"");
+    assert!(node(world, 0).mark_outdated(WEB));
+    assert_eq!(actions(world, Duration::from_secs(1)), "");
+    world.command(0, Command::Maintenance(true));
+    // The delayed restart does not keep a trial waiting for its answer.
+    assert_eq!(try_web(world), Some(Err(Some(TrialFault::Unmanaged))));
+    assert_eq!(actions(world, LONG), "");
+    world.command(0, Command::Maintenance(false));
+    assert_eq!(actions(world, LONG), "b+vip a-0 a+0");
+}
+
+#[test]
 fn active_hot_standby_waits_for_the_other_instance_and_restarts_alone_too() {
     let world = &mut boot("port = 80", "port = 80\nmode = \"everywhere\"");
     assert!(node(world, 0).mark_outdated(WEB) && node(world, 1).mark_outdated(WEB));

@@ -254,7 +254,9 @@ impl Pid1 {
                 "it ignores its `reload_signal`: name the signal that the program handles".into()
             }
             TrialFault::Unmanaged => {
-                "the service must restart, but is unmanaged or in maintenance".into()
+                "the service must restart, but is unmanaged or in maintenance: run `kodo manage` \
+                 or `kodo maintenance off`, and repeat the command"
+                    .into()
             }
             TrialFault::Interrupted => {
                 "its group has failed or stopped during the trial: repeat the command".into()
