@@ -189,6 +189,8 @@ pub(crate) struct Incarnation {
     /// It joined the view while it held something. Nothing is granted to it until it reports that
     /// it holds nothing, or until nobody else can have a lease by a grant of this node.
     pub(crate) suspect: bool,
+    /// Until when a request from its last partition may still power this node off.
+    pub(crate) may_fence_until: Now,
     pub(crate) late: bool,
     pub(crate) dead: bool,
 }
@@ -524,6 +526,7 @@ impl Peer {
             renewed: None,
             joined: false,
             suspect: false,
+            may_fence_until: Now::ZERO,
             late: false,
             dead: false,
         });

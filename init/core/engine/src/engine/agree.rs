@@ -340,6 +340,7 @@ impl Engine {
             let n = node.index();
             if view.members.contains(node) {
                 if !old.contains(node) {
+                    self.note_return_from_partition(now, node);
                     self.views.note_joined(now, node);
                 }
                 self.grants.absent[n] = AbsenceEvidence::default();

@@ -44,7 +44,7 @@ impl Engine {
                 continue;
             }
             let powers_off = self.may_power_off(node);
-            let wait = self.fence_wait(node);
+            let wait = self.fence_wait(now, node);
             let absent = &mut self.grants.absent[node.index()];
             // The wait is chosen once. A change that both nodes see could make both due at once.
             let at = if powers_off {
@@ -77,7 +77,7 @@ impl Engine {
     /// How long to wait before fencing. The active node comes first, unless it has lost its clients
     /// or its peer has the only current replica. The two nodes get different times even if a cut
     /// has hidden the peer's last start or stop.
-    fn fence_wait(&self, peer: NodeId) -> Now {
+    fn fence_wait(&self, now: Now, peer: NodeId) -> Now {
         let me = self.config.me;
         let last = self.incarnation(peer).map(|incarnation| &incarnation.reported);
         let ours = |id: GroupId| self.groups[id.index()].claim.may_act();
@@ -85,6 +85,7 @@ impl Engine {
         let groups = || self.exclusive_groups();
         let is_fit = self.holds_any()
             && !self.is_cut_off(me)
+            && self.incarnation(peer).is_none_or(|peer| now >= peer.may_fence_until)
             && !groups().any(|id| theirs(id) && !self.may_have_current_replica(me, id));
         let is_down = |id: GroupId| {
             last.and_then(|reported| reported.groups[id.index()]?.assigned)
@@ -106,6 +107,19 @@ impl Engine {
             2 + u32::from(me < peer)
         };
         limits::FENCE_WAIT * waits
+    }
+
+    /// Notes that a peer joins the view again. If it was the first to fence, its request may still
+    /// be under way. So it stays the first for a while, even if its groups move here.
+    pub(super) fn note_return_from_partition(&mut self, now: Now, peer: NodeId) {
+        let absent = &self.grants.absent[peer.index()];
+        let was_silent = absent.fence_at.is_some() && absent.gone.is_none();
+        if was_silent
+            && self.fence_wait(now, peer) > limits::FENCE_GRACE
+            && let Some(incarnation) = &mut self.detection.peers[peer.index()].incarnation
+        {
+            incarnation.may_fence_until = now + limits::FENCE_WAIT;
+        }
     }
 
     /// Takes the answer to a query: whether a node is off for certain.
