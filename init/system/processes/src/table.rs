@@ -69,12 +69,12 @@ macro_rules! table {
                 death: OnDeath::Reset,
                 ..helper("loader", "read the image's cluster file")
             };
-            // It never waits for the disk before it replies.
+            // It waits a second at most for the disk, but gets little of a busy processor.
             Archive (helpers::volume::archive_child) = ProcessSpec {
                 start: StartedBy::ByHelper,
                 privileges: Privileges::Jailed,
                 share: ResourceShare::Low,
-                hang: deadline(5),
+                hang: deadline(30),
                 death: OnDeath::TaskFails,
                 ..helper("archive", "export or import a volume")
             };

@@ -13,7 +13,7 @@ use kodo_tests_lab::records::{SOON, cluster};
 use kodo_tests_lab::router::{self, Router, VIP};
 use kodo_tests_lab::site::{AlertReceiver, WEBHOOK};
 use kodo_tests_lab::traffic::{EchoConnection, LoopThread, echo_server, web_server};
-use kodo_tests_lab::{Cluster, GROUP, Scenario, sabotage};
+use kodo_tests_lab::{Cluster, GROUP, KodoOutput, Scenario, sabotage};
 
 use crate::pebble::{self, Authority};
 
@@ -243,9 +243,8 @@ fn check_resets(scenario: &Scenario) {
     }
 }
 
-#[test]
-#[ignore = "long"]
-fn each_process_dies_and_hangs_as_the_table_declares() {
+/// Boots the machines, and waits until the groups run on [`ACTIVE`].
+fn start_cluster() -> Scenario {
     let scenario = boot_machines(["", ""]);
     // At the first start, a group goes to the node whose new replica is ready first.
     if scenario.wait_active(2 * SOON) != ACTIVE {
@@ -253,6 +252,13 @@ fn each_process_dies_and_hangs_as_the_table_declares() {
     }
     scenario.wait_served_by(ACTIVE, SOON);
     scenario.wait_log(ACTIVE, "spooling: started", scenario.start_mark(), SOON);
+    scenario
+}
+
+#[test]
+#[ignore = "long"]
+fn each_process_dies_and_hangs_as_the_table_declares() {
+    let scenario = start_cluster();
     let before = scenario.now();
     check_restarts(&scenario);
     for blame in ["is busy", "answers no client"] {
@@ -264,6 +270,44 @@ fn each_process_dies_and_hangs_as_the_table_declares() {
     scenario.assert_undisturbed(ACTIVE, before);
     check_resets(&scenario);
     assert_eq!(scenario.takeovers(before), [""; 0]);
+    scenario.end_unchecked();
+}
+
+/// Exports the volume, stops the export's process on `node`, and calls `meanwhile`.
+fn export_with_stopped_process(
+    scenario: &Scenario,
+    node: &str,
+    meanwhile: impl FnOnce(),
+) -> KodoOutput {
+    let home = tempfile::tempdir().expect("a directory");
+    let archive = home.path().join("data.tar").display().to_string();
+    let file = scenario.cluster_file();
+    let mut kodo =
+        scenario.kodo_command(&["volume", "data", "export", &archive, "--cluster", file]);
+    let before = send_signal(scenario, node, STOP, Process::Archive);
+    let done = std::thread::scope(|scope| {
+        let export = scope.spawn(|| kodo.output().expect("kodo"));
+        scenario.wait_log(node, &format!("signal {STOP} to kodo-archive"), before, SOON);
+        meanwhile();
+        export.join().expect("an export")
+    });
+    scenario.record_kodo(&kodo, done)
+}
+
+#[test]
+#[ignore = "long"]
+fn starved_archive_process_fails_no_export_and_delays_no_move() {
+    let scenario = start_cluster();
+    let interrupted = export_with_stopped_process(&scenario, ACTIVE, || {
+        scenario.admin(ACTIVE).move_group(GROUP, STANDBY).expect("accepted");
+        scenario.wait_served_by(STANDBY, SLACK);
+    });
+    assert!(interrupted.text.contains("is being unmounted"), "{}", interrupted.text);
+    let continued = export_with_stopped_process(&scenario, STANDBY, || {
+        scenario.run_for(Duration::from_secs(15));
+        send_signal(&scenario, STANDBY, CONTINUE, Process::Archive);
+    });
+    assert_eq!(continued.code, 0, "{}", continued.text);
     scenario.end_unchecked();
 }
 

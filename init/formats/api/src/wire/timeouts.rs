@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{
     CAPTURE, CONNECTIONS, CONNECTIONS_DELETE, DISK_COMMAND, DISKS, FILE, FILE_DIFF, FILES_OFFER,
-    IMAGE_DIFF, NET_TEST, RUN,
+    IMAGE_DIFF, NET_TEST, RUN, VOLUME_ARCHIVE,
 };
 
 /// The most time that a request gets beyond its usual limit. A busy node gives transfers and the
@@ -34,6 +34,8 @@ pub fn extra_time(path: &str, bytes: usize) -> Duration {
         RUN,
         DISKS,
         DISK_COMMAND,
+        VOLUME_ARCHIVE,
     ];
-    if starts_process.contains(&path) { MOST_EXTRA_TIME } else { transfer_time(bytes) }
+    let route = path.split_once('?').map_or(path, |(route, _)| route);
+    if starts_process.contains(&route) { MOST_EXTRA_TIME } else { transfer_time(bytes) }
 }

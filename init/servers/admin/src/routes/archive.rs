@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::routing::post;
-use kodo_api::{ArchiveStep, ErrorCode, VOLUME_ARCHIVE};
+use kodo_api::{ArchiveStep, ErrorCode, MOST_EXTRA_TIME, VOLUME_ARCHIVE};
 use kodo_processes::admin::FromAdmin;
 use kodo_sealed::archive::LARGEST;
 
@@ -15,6 +15,7 @@ use crate::app::App;
 use crate::http::access::Operator;
 use crate::http::extract::RawBody;
 use crate::http::reply::Failure;
+use crate::limits;
 
 pub(crate) fn routes() -> Router<Arc<App>> {
     Router::new().route(VOLUME_ARCHIVE, post(exchange).layer(DefaultBodyLimit::max(LARGEST)))
@@ -31,7 +32,8 @@ async fn exchange(
         return Err(Failure::new(ErrorCode::BadRequest, "the query is not understood", hint));
     };
     let message = |token| FromAdmin::Archive { token, operator, step };
-    app.node.transfer(message, &request).await?.map_err(|why| {
+    let limit = limits::FILE_TIMEOUT + MOST_EXTRA_TIME;
+    app.node.transfer_within(message, &request, limit).await?.map_err(|why| {
         let hint = "`kodo log` of that node shows how the last export or import ended";
         Failure::new(ErrorCode::Invalid, why, hint)
     })

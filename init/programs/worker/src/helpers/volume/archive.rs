@@ -20,6 +20,8 @@ mod unpack;
 mod view;
 
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use std::time::Duration;
 
@@ -43,6 +45,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Events that wait for their turn. More requests are dropped, and `kodo` repeats them.
 const QUEUE: usize = 16;
+const UNMOUNTING: &str = "the volume is being unmounted";
 
 pub(super) enum Event {
     Request(RelayedArchiveStep, OwnedFd),
@@ -56,21 +59,25 @@ pub(super) enum Event {
 
 /// The sender of events to a volume's thread for archives.
 #[derive(Clone)]
-pub(super) struct ArchiveHandle(SyncSender<Event>);
+pub(super) struct ArchiveHandle {
+    events: SyncSender<Event>,
+    /// Interrupts the thread's wait for a slow child, which could outlast the `stop_timeout`.
+    is_unmounting: Arc<AtomicBool>,
+}
 
 impl ArchiveHandle {
     pub(super) fn new() -> (ArchiveHandle, Receiver<Event>) {
         let (sender, events) = sync_channel(QUEUE);
-        (ArchiveHandle(sender), events)
+        (ArchiveHandle { events: sender, is_unmounting: Arc::default() }, events)
     }
 
     pub(super) fn relay(&self, relayed: RelayedArchiveStep, memory: OwnedFd) {
-        let _ = self.0.try_send(Event::Request(relayed, memory));
+        let _ = self.events.try_send(Event::Request(relayed, memory));
     }
 
     /// If the record is lost, the job may run once more after a failover.
     pub(super) fn store_job(&self, title: String, record: JobRecord) {
-        let _ = self.0.try_send(Event::Job(title, record));
+        let _ = self.events.try_send(Event::Job(title, record));
     }
 
     /// Finishes an import that a failure interrupted, and sets the durable directories up.
@@ -88,15 +95,21 @@ impl ArchiveHandle {
         hold_while_erased(volume);
         job_records::announce(volume);
         // The thread never ends.
-        let _ = self.0.send(Event::Mounted);
+        let _ = self.events.send(Event::Mounted);
         Ok(())
     }
 
     /// Ends any transfer and backup, and waits for that.
     pub(super) fn unmounting(&self) {
         let (sender, done) = channel();
-        let _ = self.0.send(Event::Unmounting(sender));
+        self.is_unmounting.store(true, Ordering::Relaxed);
+        let _ = self.events.send(Event::Unmounting(sender));
         let _ = done.recv();
+        self.is_unmounting.store(false, Ordering::Relaxed);
+    }
+
+    fn is_unmounting(&self) -> bool {
+        self.is_unmounting.load(Ordering::Relaxed)
     }
 }
 
@@ -167,9 +180,8 @@ impl ArchiveServer<'_> {
     }
 
     fn unmounting(&mut self) {
-        const WHY: &str = "the volume is being unmounted";
-        self.revoke_lease(WHY);
-        self.end(WHY);
+        self.revoke_lease(UNMOUNTING);
+        self.end(UNMOUNTING);
         self.process.take().into_iter().for_each(Child::end);
         self.volume.set_hold(Hold::Incomplete, false);
         self.volume.set_fault(Reason::VolumeIncomplete, None);

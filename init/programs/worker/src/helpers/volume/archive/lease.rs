@@ -61,7 +61,7 @@ pub(in crate::helpers::volume) fn listen(volume: &Volume) -> Result<()> {
     [FILES, LIVE].iter().try_for_each(|name| std::fs::create_dir(place.join(name)))?;
     let socket = Channel::from_fd(OwnedFd::from(UnixDatagram::bind(place.join(SOCKET))?));
     mount::publish(&place)?;
-    let events = volume.archives.0.clone();
+    let events = volume.archives.events.clone();
     std::thread::Builder::new().spawn(move || {
         loop {
             let received = socket.receive_waiting(&mut [0]).ok();

@@ -1,5 +1,6 @@
 //! The helper's side of one export or import: it does what the child requests.
 
+use std::io::Error;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use kodo_sys::{Result, clock, seqpacket};
 use super::child::{ChildNeed, FILES, HelperStage, Reply, Setup, Step};
 use super::staging::Staging;
 use super::view::MountedView;
-use super::{ArchiveServer, TRANSFER_TIMEOUT, hold_while_erased};
+use super::{ArchiveServer, CHECK_INTERVAL, TRANSFER_TIMEOUT, UNMOUNTING, hold_while_erased};
 use crate::helpers::volume::hold::Hold;
 use crate::helpers::volume::snapshot::Snapshot;
 use crate::helpers::volume::{Outcome, Volume, durable, file_system, job_records};
@@ -66,11 +67,21 @@ impl Transfer {
         &mut self,
         relayed: &RelayedArchiveStep,
         memory: &OwnedFd,
+        volume: &Volume,
     ) -> Result<Reply> {
         self.check();
         self.stage.is_held = relayed.held && self.holds;
         let step = Step { number: relayed.step.number, stage: self.stage.clone() };
         self.link.send_with(&step, Some(memory.as_fd()))?;
+        let deadline = clock::boottime() + Process::Archive.spec().deadline().unwrap_or_default();
+        while !self.link.is_readable_within(Some(CHECK_INTERVAL))? {
+            if volume.archives.is_unmounting() {
+                return Err(Error::other(UNMOUNTING));
+            }
+            if clock::boottime() >= deadline {
+                return Err(Error::other("it hangs"));
+            }
+        }
         spawn::answer(Process::Archive, &mut self.link)
     }
 
@@ -116,7 +127,7 @@ impl ArchiveServer<'_> {
         }
         let transfer = self.transfer.as_mut().filter(|transfer| transfer.direction == direction);
         let transfer = transfer.ok_or_else(|| format!("the {direction} has ended on this node"))?;
-        let need = match transfer.forward_to_child(relayed, memory) {
+        let need = match transfer.forward_to_child(relayed, memory, self.volume) {
             Ok(reply) => reply?,
             Err(error) => {
                 let why = format!("the process of the {direction} failed: {error}");
