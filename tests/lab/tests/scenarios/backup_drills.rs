@@ -41,7 +41,8 @@ exit "$1""#;
 /// Runs statements, which must succeed.
 fn run_sql(client: &Host, statements: &str) {
     let mut psql = Command::new("psql");
-    psql.args(["-Xq", "-h192.168.0.33", "-Upostgres", "-c", statements]);
+    // Without keepalives, it would wait for two hours for a node that has reset.
+    psql.args(["-Xq", "-h192.168.0.33", "-Upostgres", "-dkeepalives_idle=30", "-c", statements]);
     let done = client.run(psql.env("PGPASSWORD", "kodo-example"));
     assert!(done.status.success(), "{statements}: {done:?}");
 }
