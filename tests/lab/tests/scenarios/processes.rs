@@ -251,6 +251,16 @@ fn start_cluster() -> Scenario {
         scenario.admin(STANDBY).move_group(GROUP, ACTIVE).expect("accepted");
     }
     scenario.wait_served_by(ACTIVE, SOON);
+    let has_started = |node| scenario.has_logged(node, "spooling: started", scenario.start_mark());
+    scenario.wait_for("spooling", SOON, |_| {
+        [ACTIVE, STANDBY].into_iter().find(|node| has_started(node))
+    });
+    if !has_started(ACTIVE) {
+        // It is refused until the directory has been copied.
+        scenario.wait_for("its move", SOON, |_| {
+            scenario.admin(STANDBY).move_group("spooling", ACTIVE).ok()
+        });
+    }
     scenario.wait_log(ACTIVE, "spooling: started", scenario.start_mark(), SOON);
     scenario
 }
