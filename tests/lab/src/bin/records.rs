@@ -34,8 +34,20 @@ fn main() -> io::Result<()> {
     Ok(())
 }
 
-/// Reads a request and answers it.
+/// Serves a client. One that is silent, such as a stopped health check, must not delay the others.
 fn accept(stream: TcpStream) -> io::Result<()> {
+    stream.set_read_timeout(Some(Duration::from_millis(100)))?;
+    let is_silent = stream.peek(&mut [0]).is_err();
+    stream.set_read_timeout(None)?;
+    if is_silent {
+        std::thread::spawn(move || serve(stream));
+        return Ok(());
+    }
+    serve(stream)
+}
+
+/// Reads a request and answers it.
+fn serve(stream: TcpStream) -> io::Result<()> {
     let mut request = String::new();
     BufReader::new(&stream).read_line(&mut request)?;
     let path = request.split_ascii_whitespace().nth(1).unwrap_or("/").to_owned();
