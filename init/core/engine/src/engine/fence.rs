@@ -48,6 +48,7 @@ impl Engine {
             let absent = &mut self.grants.absent[node.index()];
             // The wait is chosen once. A change that both nodes see could make both due at once.
             let at = if powers_off {
+                absent.lets_peer_first |= absent.fence_at.is_none() && wait > limits::FENCE_GRACE;
                 *absent.fence_at.get_or_insert(now + wait)
             } else {
                 absent.query_at
@@ -113,9 +114,8 @@ impl Engine {
     /// be under way. So it stays the first for a while, even if its groups move here.
     pub(super) fn note_return_from_partition(&mut self, now: Now, peer: NodeId) {
         let absent = &self.grants.absent[peer.index()];
-        let was_silent = absent.fence_at.is_some() && absent.gone.is_none();
-        if was_silent
-            && self.fence_wait(now, peer) > limits::FENCE_GRACE
+        if absent.lets_peer_first
+            && absent.gone.is_none()
             && let Some(incarnation) = &mut self.detection.peers[peer.index()].incarnation
         {
             incarnation.may_fence_until = now + limits::FENCE_WAIT;

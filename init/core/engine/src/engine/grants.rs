@@ -47,6 +47,8 @@ pub(super) struct AbsenceEvidence {
     /// When to request its power-off next, and when to query its power.
     pub(super) fence_at: Option<Now>,
     pub(super) query_at: Now,
+    /// This node chose a wait that lets the other one fence first.
+    pub(super) lets_peer_first: bool,
     /// Missing evidence was already logged.
     pub(super) is_logged: Unhashed<bool>,
 }
