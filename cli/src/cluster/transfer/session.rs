@@ -17,7 +17,7 @@ use crate::output::terminal::Progress;
 
 /// Pause before a request is repeated.
 const PAUSE: Duration = Duration::from_millis(100);
-/// A request without an answer is repeated for so long. The node waits as long for the next one.
+/// A request is repeated for so long if its connection fails. The node waits as long for the next.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Without a known size, progress is shown in steps of so many bytes.
 const PROGRESS_STEP_BYTES: u64 = 64 << 20;

@@ -43,7 +43,7 @@ use crate::backup::lease::{Reply, Request};
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which snapshots are checked, and the age of a transfer's last request.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Events that wait for their turn. More requests are dropped, and `kodo` repeats them.
+/// Events that wait for their turn. More requests get no answer.
 const QUEUE: usize = 16;
 const UNMOUNTING: &str = "the volume is being unmounted";
 
