@@ -174,7 +174,10 @@ pub fn enter(process: Process) -> Result<Link> {
         ResourceShare::RealTime(priority) => schedule::set_real_time(priority)?,
         ResourceShare::High => schedule::raise_priority()?,
         ResourceShare::Low => schedule::yield_to_others()?,
-        ResourceShare::Normal | ResourceShare::Favoured(_) | ResourceShare::Restrained(_) => {}
+        ResourceShare::Normal
+        | ResourceShare::Favoured(_)
+        | ResourceShare::Equal(_)
+        | ResourceShare::Restrained(_) => {}
     }
     // A flood on another processor would delay a takeover, or the watchdog's feeding.
     if matches!(process, Process::Net | Process::Feeder) {

@@ -98,6 +98,8 @@ pub enum ResourceShare {
     Low,
     /// In a cgroup with four times the weight of all services.
     Favoured(Limits),
+    /// In a cgroup with the same weight as all services.
+    Equal(Limits),
     /// In a cgroup with a quarter of that weight, because requests from the network keep it busy.
     Restrained(Limits),
 }
@@ -153,7 +155,9 @@ impl ProcessSpec {
     #[must_use]
     pub const fn limits(&self) -> Option<Limits> {
         match self.share {
-            ResourceShare::Favoured(limits) | ResourceShare::Restrained(limits) => Some(limits),
+            ResourceShare::Favoured(limits)
+            | ResourceShare::Equal(limits)
+            | ResourceShare::Restrained(limits) => Some(limits),
             ResourceShare::RealTime(_)
             | ResourceShare::High
             | ResourceShare::Normal

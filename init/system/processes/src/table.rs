@@ -101,11 +101,12 @@ macro_rules! table {
                 hang: ping(2, 3),
                 ..child("admin", "serve the API and the web page")
             };
-            // It has an update and the parts made from it in memory, and the services come first.
+            // It has an update and the parts made from it in memory. With a smaller share it would
+            // miss its deadline during a flood; with a larger one it would starve the services.
             Reader (reader::run) = ProcessSpec {
                 start: StartedBy::OnDemand,
                 privileges: Privileges::User(NetworkAccess::None, FileAccess::Nothing),
-                share: ResourceShare::Restrained(Limits { memory: 64 << 20, ..DEFAULT_LIMITS }),
+                share: ResourceShare::Equal(Limits { memory: 64 << 20, ..DEFAULT_LIMITS }),
                 hang: deadline(30),
                 death: OnDeath::TaskFails,
                 ..child("reader", "check a new cluster file")

@@ -41,6 +41,7 @@ fn share(spec: &ProcessSpec) -> String {
         ResourceShare::Normal => "normal".into(),
         ResourceShare::Low => "low".into(),
         ResourceShare::Favoured(limits) => limited("high", limits),
+        ResourceShare::Equal(limits) => limited("normal", limits),
         ResourceShare::Restrained(limits) => limited("low", limits),
     }
 }

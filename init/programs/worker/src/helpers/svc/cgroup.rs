@@ -1,6 +1,6 @@
 //! cgroup v2: one directory for each service and child, with common limits and a common kill.
 //!
-//! Owns the layout `/sys/fs/cgroup/{services,children,listeners}/NAME` and the limits. PID 1 and
+//! Owns the layout `/sys/fs/cgroup/[services/|children/|listeners/]NAME` and the limits. PID 1 and
 //! the helpers stay in the root, which has no limits.
 
 use std::fmt::Display;
@@ -125,8 +125,11 @@ impl CgroupTree {
     pub(super) fn make_for_child(&self, process: Process) -> Option<Result<Cgroup>> {
         let spec = process.spec();
         let limits = process.spec().limits()?;
-        let listens = matches!(spec.share, ResourceShare::Restrained(_));
-        let branch = if listens { self.listeners() } else { self.children() };
+        let branch = match spec.share {
+            ResourceShare::Restrained(_) => self.listeners(),
+            ResourceShare::Equal(_) => self.root.clone(),
+            _ => self.children(),
+        };
         let bounds =
             ResourceLimits { memory: Some(limits.memory), pids: limits.threads, cpu: None };
         Some(Cgroup::make(branch.join(spec.name), bounds))
