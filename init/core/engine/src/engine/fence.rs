@@ -77,7 +77,7 @@ impl Engine {
 
     /// How long to wait before fencing. The active node comes first, unless it has lost its clients
     /// or its peer has the only current replica. The two nodes get different times even if a cut
-    /// has hidden the peer's last start or stop.
+    /// has hidden the peer's last start or stop, except a stop of a group that may run nowhere.
     fn fence_wait(&self, now: Now, peer: NodeId) -> Now {
         let me = self.config.me;
         let last = self.incarnation(peer).map(|incarnation| &incarnation.reported);
