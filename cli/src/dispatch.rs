@@ -78,7 +78,7 @@ fn effect_of(command: &Command) -> CommandEffect {
         Run(_) => CommandEffect::OnTheCluster("The node stops the program."),
         Volume(args) if matches!(args.action, Some(volume::Action::Transfer(_))) => {
             CommandEffect::OnTheCluster(
-                "No file of the volume was changed. An export is incomplete. Stopped services restart after 30 s.",
+                "No file of the volume was changed. An export is incomplete. After 30 s, the node starts any services that it has stopped, and accepts the command again.",
             )
         }
         Backup(_) => CommandEffect::OnTheCluster(

@@ -69,14 +69,30 @@ fn export(session: &mut Session<'_>, file: &str, stop: bool) -> Result<Summary, 
     }
     let partial = format!("{file}.partial");
     let write_error = |error| Error::refused(format!("cannot write {partial}: {error}"));
-    let created = File::options().write(true).create_new(true).mode(0o600).open(&partial);
-    let mut out = created.map_err(write_error)?;
+    let mut out = create_partial(Path::new(&partial)).map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => {
+            write_error(error).hint("delete that file, unless another export is writing it")
+        }
+        _ => write_error(error),
+    })?;
     let result = session.run(|session| session.download(stop, &mut out)).and_then(|summary| {
         let directory = Path::new(".").join(file).with_file_name(".");
         let kept = out.sync_all().and_then(|()| fs::rename(&partial, file));
         kept.and_then(|()| File::open(directory)?.sync_all()).map(|()| summary).map_err(write_error)
     });
     result.inspect_err(|_| drop(fs::remove_file(&partial)))
+}
+
+/// Creates and locks the file of an unfinished archive. It replaces one that is not locked, which
+/// an interrupted export has left.
+fn create_partial(path: &Path) -> io::Result<File> {
+    if File::options().read(true).write(true).open(path).is_ok_and(|left| left.try_lock().is_ok()) {
+        fs::remove_file(path)?;
+    }
+    let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    // On a file system without locks, the test above fails too, and nothing is replaced.
+    let _ = file.try_lock();
+    Ok(file)
 }
 
 fn import(
@@ -112,4 +128,26 @@ fn import(
     let entries = replacement.run(|session| session.upload(input, size))?;
     eprintln!("imported {entries} files, directories and links");
     target.await_restart()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+
+    #[test]
+    fn partial_file_is_replaced_only_after_its_export_has_ended() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("all.tar.partial");
+        let mut first = create_partial(&path).unwrap();
+        first.write_all(b"half").unwrap();
+        assert_eq!(create_partial(&path).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(fs::read(&path).unwrap(), b"half");
+
+        // Not `drop`: a child of another test may hold a copy of the descriptor until its `exec`.
+        first.unlock().unwrap();
+        create_partial(&path).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"");
+    }
 }

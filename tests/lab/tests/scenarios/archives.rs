@@ -59,6 +59,7 @@ fn volume_moves_to_a_new_cluster() {
 
     // The import is on both disks when the command ends.
     scenario.cut_power(&active, &other, SOON);
+    std::fs::write(path_of("second.tar.partial"), "of an interrupted export").expect("a file");
     assert_eq!(transfer(&scenario, "export", &path_of("second.tar"), &[]).code, 0);
     assert_eq!(listing("second.tar"), listing("first.tar"));
     assert_eq!(transfer(&scenario, "export", &path_of("second.tar"), &[]).code, 64, "it exists");
