@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use crate::output::terminal::Progress;
 
-/// The first pause between two polls. Each pause is twice as long, up to `LONGEST_PAUSE`.
+/// The pauses between two polls.
 const FIRST_PAUSE: Duration = Duration::from_millis(125);
-pub(crate) const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+pub(crate) const USUAL_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 /// A description of what the command is waiting for, shown as its progress line.
 pub(crate) type Pending = String;
@@ -22,7 +23,6 @@ pub(crate) fn until<T>(
 ) -> Result<T, Pending> {
     let begun = Instant::now();
     let mut progress = Progress::new();
-    let mut pause = FIRST_PAUSE;
     loop {
         let pending = match condition() {
             Err(pending) if begun.elapsed() < timeout => pending,
@@ -31,7 +31,23 @@ pub(crate) fn until<T>(
         if !pending.is_empty() {
             progress.say(&pending, begun.elapsed());
         }
-        sleep(pause);
-        pause = LONGEST_PAUSE.min(2 * pause);
+        sleep(pause_after(begun.elapsed()));
+    }
+}
+
+/// A long wait has few polls: a busy node answers them at the cost of the work that is awaited.
+fn pause_after(waited: Duration) -> Duration {
+    (FIRST_PAUSE + waited).min((waited / 8).clamp(USUAL_PAUSE, LONGEST_PAUSE))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_grow_with_the_wait() {
+        let pauses = [0, 125, 375, 4000, 8000, 600_000]
+            .map(|waited| pause_after(Duration::from_millis(waited)).as_millis());
+        assert_eq!(pauses, [125, 250, 500, 500, 1000, 2000]);
     }
 }
