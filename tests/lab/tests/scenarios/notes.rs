@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use kodo_qemu::Options;
 use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::{Cluster, DJANGO, FileEdits, OperatorDir, Scenario};
 
@@ -46,6 +47,14 @@ pub(crate) fn django_example(changes: FileEdits) -> (Cluster, OperatorDir) {
     workdir.copy_example("django");
     workdir.write(URLS, &(workdir.read(URLS) + VIEWS));
     (cluster, workdir)
+}
+
+/// Lets the lab only find out which node serves. At its usual rate, its connections to the proxy
+/// take a seventh of an emulated processor from Django's start, for which the clients wait.
+pub(crate) fn probe_rarely(Options { probe, .. }: &mut Options) {
+    probe.connect_only();
+    probe.every = Duration::from_secs(1);
+    probe.grace += probe.every;
 }
 
 /// Changes the version in the operator's copy of the code.

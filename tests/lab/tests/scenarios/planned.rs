@@ -22,7 +22,7 @@ fn django_loses_no_request_to_planned_changes() {
     let scenario = Scenario::powered_off(cluster, |options| {
         options.disk_image = Some(old);
         options.memory_mb = 1280;
-        options.probe.connect_only();
+        notes::probe_rarely(options);
     });
     for node in scenario.nodes() {
         let disk =
