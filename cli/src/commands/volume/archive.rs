@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
 use kodo_api::{Direction, VolumeKind};
@@ -77,10 +77,32 @@ fn export(session: &mut Session<'_>, file: &str, stop: bool) -> Result<Summary, 
     })?;
     let result = session.run(|session| session.download(stop, &mut out)).and_then(|summary| {
         let directory = Path::new(".").join(file).with_file_name(".");
-        let kept = out.sync_all().and_then(|()| fs::rename(&partial, file));
+        let kept = out.sync_all().and_then(|()| publish(&out, partial.as_ref(), file.as_ref()));
         kept.and_then(|()| File::open(directory)?.sync_all()).map(|()| summary).map_err(write_error)
     });
-    result.inspect_err(|_| drop(fs::remove_file(&partial)))
+    if result.is_err() && is_at(&out, partial.as_ref()) {
+        let _ = fs::remove_file(&partial);
+    }
+    result
+}
+
+/// Gives the finished archive `out` its final name.
+fn publish(out: &File, partial: &Path, file: &Path) -> io::Result<()> {
+    // A lock does not stop every other export: on NFS it may be known to one host only.
+    if !is_at(out, partial) {
+        return Err(io::Error::other("it was removed or replaced during the export"));
+    }
+    if file.symlink_metadata().is_ok() {
+        return Err(io::Error::other(format!("{} was created during the export", file.display())));
+    }
+    fs::rename(partial, file)
+}
+
+/// Whether `path` still names this open file.
+fn is_at(file: &File, path: &Path) -> bool {
+    let [open, named] = [file.metadata(), path.symlink_metadata()]
+        .map(|metadata| metadata.ok().map(|metadata| (metadata.dev(), metadata.ino())));
+    open.is_some() && open == named
 }
 
 /// Creates and locks the file of an unfinished archive. It replaces one that is not locked, which
@@ -149,5 +171,24 @@ mod tests {
         first.unlock().unwrap();
         create_partial(&path).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"");
+    }
+
+    #[test]
+    fn export_neither_publishes_the_file_of_another_nor_overwrites_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let [partial, file] = ["a.partial", "a"].map(|name| directory.path().join(name));
+        let first = create_partial(&partial).unwrap();
+        first.unlock().unwrap();
+        let second = create_partial(&partial).unwrap();
+        publish(&first, &partial, &file).unwrap_err();
+        assert!(!file.exists());
+
+        fs::write(&file, "mine").unwrap();
+        publish(&second, &partial, &file).unwrap_err();
+        assert_eq!(fs::read(&file).unwrap(), b"mine");
+
+        fs::remove_file(&file).unwrap();
+        publish(&second, &partial, &file).unwrap();
+        assert!(is_at(&second, &file));
     }
 }
