@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use crate::output::terminal::Progress;
 
-/// The pauses between two polls.
+/// The first pause between two polls. Each pause is twice as long, up to `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(125);
-pub(crate) const USUAL_PAUSE: Duration = Duration::from_millis(500);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+pub(crate) const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The longest time between two calls of a [`throttled`] condition.
+const LONGEST_THROTTLE: Duration = Duration::from_secs(2);
 
 /// A description of what the command is waiting for, shown as its progress line.
 pub(crate) type Pending = String;
@@ -23,6 +24,7 @@ pub(crate) fn until<T>(
 ) -> Result<T, Pending> {
     let begun = Instant::now();
     let mut progress = Progress::new();
+    let mut pause = FIRST_PAUSE;
     loop {
         let pending = match condition() {
             Err(pending) if begun.elapsed() < timeout => pending,
@@ -31,13 +33,29 @@ pub(crate) fn until<T>(
         if !pending.is_empty() {
             progress.say(&pending, begun.elapsed());
         }
-        sleep(pause_after(begun.elapsed()));
+        sleep(pause);
+        pause = LONGEST_PAUSE.min(2 * pause);
     }
 }
 
-/// A long wait has few polls: a busy node answers them at the cost of the work that is awaited.
-fn pause_after(waited: Duration) -> Duration {
-    (FIRST_PAUSE + waited).min((waited / 8).clamp(USUAL_PAUSE, LONGEST_PAUSE))
+/// Calls `condition` less often the longer the wait has lasted, and repeats its last result in
+/// between. A busy node answers requests at the cost of the work that is awaited.
+pub(crate) fn throttled<T>(
+    mut condition: impl FnMut() -> Result<T, Pending>,
+) -> impl FnMut() -> Result<T, Pending> {
+    let begun = Instant::now();
+    let mut due = begun;
+    let mut last = QUIETLY;
+    move || {
+        if Instant::now() >= due {
+            match condition() {
+                Err(pending) => last = pending,
+                done => return done,
+            }
+            due = Instant::now() + LONGEST_THROTTLE.min(begun.elapsed() / 8);
+        }
+        Err(last.clone())
+    }
 }
 
 #[cfg(test)]
@@ -45,9 +63,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_with_the_wait() {
-        let pauses = [0, 125, 375, 4000, 8000, 600_000]
-            .map(|waited| pause_after(Duration::from_millis(waited)).as_millis());
-        assert_eq!(pauses, [125, 250, 500, 500, 1000, 2000]);
+    fn throttled_condition_is_skipped_at_times_and_still_ends_the_wait() {
+        let mut calls = 0;
+        let mut condition = throttled(|| {
+            calls += 1;
+            if calls < 30 { Err("starting".to_owned()) } else { Ok(calls) }
+        });
+        let mut polls = 1;
+        while let Err(pending) = condition() {
+            assert_eq!(pending, "starting");
+            polls += 1;
+        }
+        assert!(polls > 30);
     }
 }

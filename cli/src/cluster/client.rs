@@ -215,12 +215,12 @@ impl Client {
         timeout: Duration,
         mut condition: impl FnMut(Option<api::Status>) -> Result<T, wait::Pending>,
     ) -> Result<Result<T, wait::Pending>, RequestError> {
-        let ended = wait::until(timeout, || match self.status() {
+        let poll = wait::throttled(|| match self.status() {
             Ok(status) => condition(Some(status)).map(Ok),
             Err(RequestError::Unreachable(_)) => condition(None).map(Ok),
             Err(failure) => Ok(Err(failure)),
         });
-        match ended {
+        match wait::until(timeout, poll) {
             Ok(result) => result.map(Ok),
             Err(pending) => Ok(Err(pending)),
         }

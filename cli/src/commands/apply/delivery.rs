@@ -268,10 +268,7 @@ impl<'a> Delivery<'a> {
             + service.check_timeout()
             + periods.max().unwrap_or_default() * PROBES;
         let mut keepalive_at = None;
-        let mut poll = || {
-            if interrupted.load(Ordering::Relaxed) {
-                return Err(Error::refused("interrupted"));
-            }
+        let mut ask = || {
             // A node undoes its trials if it gets no request for a while.
             if keepalive_at.is_none_or(|at: Instant| at.elapsed() >= KEEPALIVE_INTERVAL) {
                 self.nodes
@@ -288,10 +285,16 @@ impl<'a> Delivery<'a> {
                 _ => Err(unexpected_response(node)),
             }
         };
-        let ended = wait::until(timeout, || match poll() {
+        let mut poll = wait::throttled(|| match ask() {
             Ok(None) => Err(format!("{}: trying {name}", node.name)),
             Ok(Some(passed)) => Ok(Ok(passed)),
             Err(failure) => Ok(Err(failure)),
+        });
+        let ended = wait::until(timeout, || {
+            if interrupted.load(Ordering::Relaxed) {
+                return Ok(Err(Error::refused("interrupted")));
+            }
+            poll()
         });
         ended.map_err(|_| {
             Error::unknown(format!("the trial of {name} did not end")).at(&node.name)

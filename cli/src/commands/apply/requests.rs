@@ -110,7 +110,7 @@ pub(super) fn retry<T>(
                 if error.is_busy() && Instant::now() < deadline => {}
             answer => return answer,
         }
-        sleep(wait::USUAL_PAUSE);
+        sleep(wait::LONGEST_PAUSE);
     }
 }
 
