@@ -61,7 +61,7 @@ fn site_keeps_every_acknowledged_write_from_its_installation_to_a_restore() {
         options.disk_image = Some(iso.clone());
         options.disk_device = "ide-cd".to_owned();
         options.memory_mb = 1280 + RESTIC_MB;
-        notes::probe_rarely(options);
+        notes::size_machines(options);
     });
     let scenario = &site;
     let owner = Owner { scenario, workdir: &workdir };

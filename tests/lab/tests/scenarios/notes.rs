@@ -49,12 +49,14 @@ pub(crate) fn django_example(changes: FileEdits) -> (Cluster, OperatorDir) {
     (cluster, workdir)
 }
 
-/// Lets the lab only find out which node serves. At its usual rate, its connections to the proxy
-/// take a seventh of an emulated processor from Django's start, for which the clients wait.
-pub(crate) fn probe_rarely(Options { probe, .. }: &mut Options) {
-    probe.connect_only();
-    probe.every = Duration::from_secs(1);
-    probe.grace += probe.every;
+/// Leaves room for Django's start, for which the clients wait. On a single emulated processor, kodo
+/// and the proxy take half of the time, and more the slower the host is. The lab's probe only finds
+/// out which node serves.
+pub(crate) fn size_machines(options: &mut Options) {
+    options.qemu_args.extend(["-smp", "2"].map(str::to_owned));
+    options.probe.connect_only();
+    options.probe.every = Duration::from_secs(1);
+    options.probe.grace += options.probe.every;
 }
 
 /// Changes the version in the operator's copy of the code.

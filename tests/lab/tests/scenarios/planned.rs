@@ -22,7 +22,7 @@ fn django_loses_no_request_to_planned_changes() {
     let scenario = Scenario::powered_off(cluster, |options| {
         options.disk_image = Some(old);
         options.memory_mb = 1280;
-        notes::probe_rarely(options);
+        notes::size_machines(options);
     });
     for node in scenario.nodes() {
         let disk =
