@@ -39,15 +39,17 @@ pub(crate) fn until<T>(
 }
 
 /// Calls `condition` less often the longer the wait has lasted, and repeats its last result in
-/// between. A busy node answers requests at the cost of the work that is awaited.
+/// between. A busy node answers requests at the cost of the work that is awaited. From `timeout`
+/// on, no call is skipped, so that a wait never fails on an old result.
 pub(crate) fn throttled<T>(
+    timeout: Duration,
     mut condition: impl FnMut() -> Result<T, Pending>,
 ) -> impl FnMut() -> Result<T, Pending> {
     let begun = Instant::now();
     let mut due = begun;
     let mut last = QUIETLY;
     move || {
-        if Instant::now() >= due {
+        if Instant::now() >= due || begun.elapsed() >= timeout {
             match condition() {
                 Err(pending) => last = pending,
                 done => return done,
@@ -65,7 +67,7 @@ mod tests {
     #[test]
     fn throttled_condition_is_skipped_at_times_and_still_ends_the_wait() {
         let mut calls = 0;
-        let mut condition = throttled(|| {
+        let mut condition = throttled(Duration::MAX, || {
             calls += 1;
             if calls < 30 { Err("starting".to_owned()) } else { Ok(calls) }
         });
@@ -75,5 +77,17 @@ mod tests {
             polls += 1;
         }
         assert!(polls > 30);
+    }
+
+    #[test]
+    fn throttled_condition_is_not_skipped_after_the_timeout() {
+        let mut calls = 0;
+        let mut condition = throttled::<()>(Duration::ZERO, || {
+            calls += 1;
+            Err(calls.to_string())
+        });
+        for poll in 1..100 {
+            assert_eq!(condition(), Err(poll.to_string()));
+        }
     }
 }

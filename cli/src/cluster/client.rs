@@ -215,7 +215,7 @@ impl Client {
         timeout: Duration,
         mut condition: impl FnMut(Option<api::Status>) -> Result<T, wait::Pending>,
     ) -> Result<Result<T, wait::Pending>, RequestError> {
-        let poll = wait::throttled(|| match self.status() {
+        let poll = wait::throttled(timeout, || match self.status() {
             Ok(status) => condition(Some(status)).map(Ok),
             Err(RequestError::Unreachable(_)) => condition(None).map(Ok),
             Err(failure) => Ok(Err(failure)),

@@ -285,7 +285,7 @@ impl<'a> Delivery<'a> {
                 _ => Err(unexpected_response(node)),
             }
         };
-        let mut poll = wait::throttled(|| match ask() {
+        let mut poll = wait::throttled(timeout, || match ask() {
             Ok(None) => Err(format!("{}: trying {name}", node.name)),
             Ok(Some(passed)) => Ok(Ok(passed)),
             Err(failure) => Ok(Err(failure)),
