@@ -75,15 +75,18 @@ fn export(session: &mut Session<'_>, file: &str, stop: bool) -> Result<Summary, 
         }
         _ => write_error(error),
     })?;
-    let result = session.run(|session| session.download(stop, &mut out)).and_then(|summary| {
-        let directory = Path::new(".").join(file).with_file_name(".");
-        let kept = out.sync_all().and_then(|()| publish(&out, partial.as_ref(), file.as_ref()));
-        kept.and_then(|()| File::open(directory)?.sync_all()).map(|()| summary).map_err(write_error)
-    });
-    if result.is_err() && is_at(&out, partial.as_ref()) {
+    let written = session
+        .run(|session| session.download(stop, &mut out))
+        .and_then(|summary| out.sync_all().map(|()| summary).map_err(write_error));
+    if written.is_err() && is_at(&out, partial.as_ref()) {
         let _ = fs::remove_file(&partial);
     }
-    result
+    let summary = written?;
+    let directory = Path::new(".").join(file).with_file_name(".");
+    publish(&out, partial.as_ref(), file.as_ref())
+        .and_then(|()| File::open(directory)?.sync_all())
+        .map_err(|error| Error::refused(format!("cannot save {partial} as {file}: {error}")))?;
+    Ok(summary)
 }
 
 /// Gives the finished archive `out` its final name.
@@ -93,7 +96,7 @@ fn publish(out: &File, partial: &Path, file: &Path) -> io::Result<()> {
         return Err(io::Error::other("it was removed or replaced during the export"));
     }
     if file.symlink_metadata().is_ok() {
-        return Err(io::Error::other(format!("{} was created during the export", file.display())));
+        return Err(io::Error::other("that name was taken during the export; both files are kept"));
     }
     fs::rename(partial, file)
 }
