@@ -30,6 +30,11 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
+      - name: The previous release
+        uses: actions/cache@v5
+        with:
+          path: ~/.cache/kodo/release-*
+          key: release-${{ hashFiles('xtask/src/previous.rs') }}
       - run: cargo xtask test --all --shard ${{ matrix.shard }}/${{ strategy.job-total }}
       - if: failure()
         uses: actions/upload-artifact@v6

@@ -15,11 +15,9 @@ runs:
       with:
         shared-key: test
         save-if: ${{ github.event_name == 'push' }}
-    - name: Debian's packages, and the previous release
+    - name: Debian's packages
       uses: actions/cache@v5
       with:
-        path: |
-          ~/.cache/kodo/deb
-          ~/.cache/kodo/release-*
-        key: kodo-${{ hashFiles('image/examples/**', 'image/recipes/**', 'xtask/src/previous.rs') }}
+        path: ~/.cache/kodo/deb
+        key: kodo-${{ hashFiles('image/examples/**', 'image/recipes/**') }}
         restore-keys: kodo-

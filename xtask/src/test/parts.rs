@@ -67,7 +67,7 @@ pub(super) const PARTS: &[Part] = &[
     part("lab", Tier::Xtask, Work::Scenarios("boots machines")),
     part("image", Tier::Ci, Work::Image),
     part("lab-ci", Tier::Ci, Work::Scenarios("boots machines, in CI")),
-    part("computations", Tier::Ci, Work::Ignored(COMPUTES_REASON)),
+    part("computations", Tier::Long, Work::Ignored(COMPUTES_REASON)),
     part("lab-long", Tier::Long, Work::Scenarios(LONG)),
     part("release", Tier::Long, Work::Release),
     part("old-suite", Tier::Long, Work::Ignored("long, on Debian 12")),

@@ -260,6 +260,7 @@ fn conntrackds_link_becomes_the_crossover() {
 }
 
 #[test]
+#[ignore = "computes for minutes"]
 fn all_rules_are_kept_that_a_node_has_room_for() {
     let rules = |count: u16| {
         let lines = (0..count).map(|number| {

@@ -82,6 +82,7 @@ mod tables;
 mod tcp_proxy;
 mod time;
 mod tutorial;
+mod updates;
 mod volumes;
 mod votes;
 mod watchdogs;
