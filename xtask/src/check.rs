@@ -13,7 +13,8 @@ use crate::{Common, Result, changes, concerns, workspace};
 /// Check the format, lints and tests of the changed crates
 ///
 /// Downloads no tools and boots no image, but names the long scenarios that the change concerns.
-/// Crates that only depend on the changed ones are left to `cargo xtask test`.
+/// A change in init/core also runs the simulator and the model. Other crates that only depend on
+/// the changed ones are left to `cargo xtask test`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Compare with this commit; by default, check the work that is not pushed, or else the last
@@ -26,6 +27,9 @@ pub(crate) struct Args {
 fn crates_of<'p>(root: &Path, path: &'p str) -> Vec<&'p str> {
     let mut directories = path.rmatch_indices('/').map(|(end, _)| &path[..end]);
     match directories.find(|directory| root.join(directory).join("Cargo.toml").exists()) {
+        Some(directory) if directory.starts_with("init/core/") => {
+            vec![directory, "tests/model", "tests/sim"]
+        }
         Some(directory) => vec![directory],
         // These test the manual's keys and links.
         None if path.ends_with(".md") => vec!["cli", "init/formats/config", "xtask"],
@@ -75,11 +79,15 @@ pub(crate) fn run(args: &Args) -> Result {
 /// Runs the tests that boot no image.
 fn run_tests(suite: &Suite, tally: &mut Tally) -> Result {
     tally.add(suite::run(suite.command(cargo(), &["--tests"]), None)?);
-    let ignored = suite
-        .ignored
-        .iter()
-        .filter(|(_, reason)| reason.starts_with(NEEDS_PREFIX) || reason == COMPUTES_REASON);
-    let ignored: Vec<&str> = ignored.map(|(test, _)| test.as_str()).collect();
+    let with_reason = |beginning| -> Vec<&str> {
+        let tests = suite.ignored.iter().filter(|(_, reason)| reason.starts_with(beginning));
+        tests.map(|(test, _)| test.as_str()).collect()
+    };
+    let computations = with_reason(COMPUTES_REASON);
+    if !computations.is_empty() {
+        tally.add(suite::run(suite.named(cargo(), &["--tests"], &computations), None)?);
+    }
+    let ignored = with_reason(NEEDS_PREFIX);
     let with_tools = |program| Common { no_install: true }.with_tools("tests", program);
     if !with_tools("true").output()?.status.success() {
         let reason = "needs the tools that `cargo xtask test system` unpacks";
@@ -106,6 +114,10 @@ mod tests {
     fn file_belongs_to_its_innermost_crate() {
         let crates = |path| crates_of(&workspace(), path);
         assert_eq!(crates("cli/import/src/lib.rs"), ["cli/import"]);
+        assert_eq!(
+            crates("init/core/node/src/lib.rs"),
+            ["init/core/node", "tests/model", "tests/sim"]
+        );
         assert_eq!(crates("cli/src/removed.rs"), ["cli"]);
         assert_eq!(crates("docs/configure/filter.md"), ["cli", "init/formats/config", "xtask"]);
     }
