@@ -17,6 +17,8 @@ use crate::local::cluster_file::load_cluster;
 
 /// The name of standard input or output.
 const PIPE: &str = "-";
+const CHANGED: &str =
+    "files changed during the export: the archive is complete, but may be inconsistent";
 
 pub(super) fn run(
     args: &Arguments,
@@ -46,24 +48,28 @@ pub(super) fn run(
         target.await_restart()?;
     }
     if changed {
-        return Err(Error::refused(
-            "files changed during the export: the archive is complete, but may be inconsistent",
-        )
-        .hint("export with --stop, or update the nodes: since 0.6.0 they export a snapshot"));
+        return Err(Error::refused(CHANGED)
+            .hint("export with --stop, or update the nodes: since 0.6.0 they export a snapshot"));
     }
     Ok(())
 }
 
-/// Writes the archive to `file` or to standard output. A file gets its name only when all of it is
-/// on the disk.
+/// Writes the archive to `file` or to standard output.
 fn export(session: &mut Session<'_>, file: &str, stop: bool) -> Result<Summary, Error> {
-    if file == PIPE {
-        return if io::stdout().is_terminal() {
-            Err(Error::usage("an archive is not written to a terminal"))
-        } else {
-            session.run(|session| session.download(stop, &mut io::stdout().lock()))
-        };
+    if file != PIPE {
+        save(file, |out| session.run(|session| session.download(stop, out)))
+    } else if io::stdout().is_terminal() {
+        Err(Error::usage("an archive is not written to a terminal"))
+    } else {
+        session.run(|session| session.download(stop, &mut io::stdout().lock()))
     }
+}
+
+/// Saves what `download` writes. The file gets its name only when all of it is on the disk.
+fn save(
+    file: &str,
+    download: impl FnOnce(&mut File) -> Result<Summary, Error>,
+) -> Result<Summary, Error> {
     if Path::new(file).symlink_metadata().is_ok() {
         return Err(Error::usage(format!("{file} exists already, and is not overwritten")));
     }
@@ -75,17 +81,25 @@ fn export(session: &mut Session<'_>, file: &str, stop: bool) -> Result<Summary, 
         }
         _ => write_error(error),
     })?;
-    let written = session
-        .run(|session| session.download(stop, &mut out))
+    let written = download(&mut out)
         .and_then(|summary| out.sync_all().map(|()| summary).map_err(write_error));
     if written.is_err() && is_at(&out, partial.as_ref()) {
         let _ = fs::remove_file(&partial);
     }
     let summary = written?;
+    let warning = if summary.changed { format!(". Also, {CHANGED}") } else { String::new() };
+    if let Err(error) = publish(&out, partial.as_ref(), file.as_ref()) {
+        let error = Error::refused(format!("cannot save {partial} as {file}: {error}{warning}"));
+        return Err(if is_at(&out, partial.as_ref()) {
+            error.hint(format!("rename {partial} to keep it: the next export replaces it"))
+        } else {
+            error
+        });
+    }
     let directory = Path::new(".").join(file).with_file_name(".");
-    publish(&out, partial.as_ref(), file.as_ref())
-        .and_then(|()| File::open(directory)?.sync_all())
-        .map_err(|error| Error::refused(format!("cannot save {partial} as {file}: {error}")))?;
+    File::open(directory).and_then(|directory| directory.sync_all()).map_err(|error| {
+        Error::refused(format!("saved {file}, but cannot sync its directory: {error}{warning}"))
+    })?;
     Ok(summary)
 }
 
@@ -109,7 +123,7 @@ fn is_at(file: &File, path: &Path) -> bool {
 }
 
 /// Creates and locks the file of an unfinished archive. It replaces one that is not locked, which
-/// an interrupted export has left.
+/// an earlier export has left.
 fn create_partial(path: &Path) -> io::Result<File> {
     if File::options().read(true).write(true).open(path).is_ok_and(|left| left.try_lock().is_ok()) {
         fs::remove_file(path)?;
@@ -174,6 +188,21 @@ mod tests {
         first.unlock().unwrap();
         create_partial(&path).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"");
+    }
+
+    #[test]
+    fn finished_archive_is_kept_if_its_name_is_taken_meanwhile() {
+        let directory = tempfile::tempdir().unwrap();
+        let [partial, file] = ["a.partial", "a"].map(|name| directory.path().join(name));
+        let saved = save(file.to_str().unwrap(), |out| {
+            out.write_all(b"whole").unwrap();
+            fs::write(&file, "mine").unwrap();
+            Ok(Summary { entries: 1, changed: true })
+        });
+        let error = format!("{:?}", saved.unwrap_err());
+        assert!(error.contains(CHANGED) && error.contains("a.partial to keep it"), "{error}");
+        assert_eq!(fs::read(&partial).unwrap(), b"whole");
+        assert_eq!(fs::read(&file).unwrap(), b"mine");
     }
 
     #[test]
