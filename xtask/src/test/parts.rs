@@ -119,7 +119,10 @@ impl Part {
 
     /// Whether it has no time limits, and so can run at a low priority beside other tests.
     pub(super) fn only_computes(&self) -> bool {
-        matches!(self.work, Work::Xtask(_) | Work::Computation(_) | Work::Ignored(COMPUTES_REASON))
+        matches!(
+            self.work,
+            Work::Cargo(_) | Work::Xtask(_) | Work::Computation(_) | Work::Ignored(COMPUTES_REASON)
+        )
     }
 }
 

@@ -86,6 +86,8 @@ impl TestRun {
                 cargo()
                     .args(words.split(' '))
                     .env("RUSTDOCFLAGS", "-D warnings")
+                    // Cargo locks its directory, and the tests that run meanwhile need theirs.
+                    .env("CARGO_TARGET_DIR", target().join("lints"))
                     .current_dir(workspace()),
             )?,
             Work::Xtask(words) => {
