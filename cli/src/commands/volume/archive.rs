@@ -89,11 +89,12 @@ fn save(
     let summary = written?;
     let warning = if summary.changed { format!(". Also, {CHANGED}") } else { String::new() };
     if let Err(error) = publish(&out, partial.as_ref(), file.as_ref()) {
-        let error = Error::refused(format!("cannot save {partial} as {file}: {error}{warning}"));
+        let cause = format!("cannot save {partial} as {file}: {error}");
         return Err(if is_at(&out, partial.as_ref()) {
-            error.hint(format!("rename {partial} to keep it: the next export replaces it"))
+            Error::refused(cause + &warning)
+                .hint(format!("rename {partial} to keep it: the next export replaces it"))
         } else {
-            error
+            Error::refused(cause)
         });
     }
     let directory = Path::new(".").join(file).with_file_name(".");
@@ -203,6 +204,17 @@ mod tests {
         assert!(error.contains(CHANGED) && error.contains("a.partial to keep it"), "{error}");
         assert_eq!(fs::read(&partial).unwrap(), b"whole");
         assert_eq!(fs::read(&file).unwrap(), b"mine");
+    }
+
+    #[test]
+    fn removed_archive_is_not_called_complete() {
+        let directory = tempfile::tempdir().unwrap();
+        let saved = save(directory.path().join("a").to_str().unwrap(), |_| {
+            fs::remove_file(directory.path().join("a.partial")).unwrap();
+            Ok(Summary { entries: 1, changed: true })
+        });
+        let error = format!("{:?}", saved.unwrap_err());
+        assert!(error.contains("was removed") && !error.contains(CHANGED), "{error}");
     }
 
     #[test]

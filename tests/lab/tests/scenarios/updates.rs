@@ -34,7 +34,7 @@ pub(crate) fn simulate_rolling_reboot(scenario: &Scenario) {
     scenario.simulate(&scenario.nodes().iter().map(turn).collect::<Vec<_>>().join(" "));
 }
 
-/// Boots a pair from this image, and updates it to one of these sources.
+/// Boots a pair from this image, and updates it to an image built from this checkout.
 pub(crate) fn assert_update_fails_no_request(old: &Path) {
     let new = disk(PAIR, "new");
     let scenario = start_pair(PAIR, old);
